@@ -221,7 +221,7 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 408);
+        assert_eq!(settings(Scope::Broker).len(), 409);
         assert_eq!(settings(Scope::Topic).len(), 45);
     }
 

@@ -59,6 +59,8 @@ pub trait Disk: Send + Sync {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
     /// Renames a file or a directory, and replaces an existing file with the new name. Does not flush the directory.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Gives a file a second name, which must not exist. Does not flush the directory. Some file systems do not support it.
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Lists a directory in any order. Skips names that are not UTF-8.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
     /// Flushes a directory: names that were added, changed or removed.

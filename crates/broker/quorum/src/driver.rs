@@ -189,6 +189,10 @@ impl Driver {
             () = async { sleep(until_tick).await }, if tick_ms.is_some() => {}
             () = self.shared.has_changes.notified() => {}
         }
+        if self.shared.must_resign.swap(false, Ordering::AcqRel) && self.machine.is_leader() && !self.is_only_voter() {
+            tracing::error!("the active controller resigns, because its disk hangs");
+            self.input(Input::Resign);
+        }
         // Frequent changes must not delay the timeouts.
         if tick_ms.is_some_and(|at_ms| self.uptime_ms() >= at_ms) {
             self.input(Input::Tick);

@@ -93,6 +93,7 @@ async fn open(
             kraft_version: AtomicI16::new(has_voters.into()),
             pending: Mutex::new(PendingChanges::default()),
             has_changes: Notify::new(),
+            must_resign: AtomicBool::new(false),
             skips_handover: AtomicBool::new(false),
         };
         Ok((shared, loaded))
@@ -259,6 +260,12 @@ impl Quorum {
             outcome.await.unwrap_or(Err(QuorumError::Stopped))?;
         }
         Ok(Changed { reply: decided.reply, offset: decided.end_offset })
+    }
+
+    /// Lets another voter lead, because the disk of this node hangs. Needs no write. Has no effect on a follower or on the only voter.
+    pub fn resign(&self) {
+        self.shared.must_resign.store(true, Ordering::Release);
+        self.shared.has_changes.notify_one();
     }
 
     /// The newest epoch that this node knows.

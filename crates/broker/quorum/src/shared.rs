@@ -47,6 +47,8 @@ pub(crate) struct Shared {
     pub(crate) pending: Mutex<PendingChanges>,
     /// Signals that there are new changes, or that the quorum stops.
     pub(crate) has_changes: Notify,
+    /// Whether this node must resign if it leads.
+    pub(crate) must_resign: AtomicBool,
     /// Whether a stopping leader must not wait for the other voters.
     pub(crate) skips_handover: AtomicBool,
 }

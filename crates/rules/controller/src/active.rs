@@ -4,14 +4,15 @@ use config::keys::broker::*;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
-    MetadataRecord, RegisterBrokerRecord,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    BrokerRegistrationRequest, BrokerRegistrationResponse, MetadataRecord, RegisterBrokerRecord,
 };
 
 use crate::brokers::{check_cluster_member, check_epoch, check_registration, registration, unfence};
 use crate::directories::{LOG_DIRS_MAX, cordon, take_offline};
 use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
+use crate::leader_moves::RecentMoves;
 use crate::sessions::{HeartbeatConnection, Sessions};
 use crate::{Context, Decision, Refusal, departures};
 
@@ -40,6 +41,7 @@ impl Arrival {
 pub struct ActiveController {
     cluster_id: String,
     sessions: Sessions,
+    moves: RecentMoves,
     preferred: ElectionTimer,
     unclean: ElectionTimer,
 }
@@ -65,6 +67,7 @@ impl ActiveController {
         ActiveController {
             cluster_id: cluster_id.to_owned(),
             sessions: Sessions::new(context.image, settings.long(BROKER_SESSION_TIMEOUT_MS), now_ms),
+            moves: RecentMoves::default(),
             preferred: ElectionTimer::new(preferred_ms, now_ms),
             unclean: ElectionTimer::new(settings.get(UNCLEAN_LEADER_ELECTION_INTERVAL_MS), now_ms),
         }
@@ -152,13 +155,26 @@ impl ActiveController {
         // No record can express that all directories are offline.
         let has_failed =
             !broker.log_dirs.is_empty() && broker.log_dirs.iter().all(|id| request.offline_log_dirs.contains(id));
-        match (broker.fenced, request.want_fence || has_failed, request.want_shut_down) {
+        // A broker with a hanging disk asks for the fence. The last broker can still serve reads from its memory.
+        let is_last = || image.cluster.brokers().all(|other| other.fenced || other.broker_id == broker.broker_id);
+        let wants_fence = request.want_fence && (broker.fenced || !is_last());
+        match (broker.fenced, wants_fence || has_failed, request.want_shut_down) {
             (false, false, true) if departures::leads_followers(image, broker.broker_id) => Transition::StartShutdown,
             (_, _, true) => Transition::ShutDown,
             (false, true, _) => Transition::Fence,
             (true, false, _) if is_caught_up => Transition::Unfence,
             _ => Transition::Stay,
         }
+    }
+
+    /// Decides an AlterPartition that [moves leaders](crate::moves_leaders). Each partition has its own result.
+    pub fn move_leaders(
+        &mut self,
+        context: &Context<'_>,
+        request: &AlterPartitionRequest,
+        now_ms: i64,
+    ) -> Decision<AlterPartitionResponse> {
+        self.moves.decide(context, request, now_ms)
     }
 
     /// Notes that the peer closed or reset a connection. If it carried the heartbeats of a Yeoul broker, the session ends in 500 ms.
@@ -198,7 +214,10 @@ impl ActiveController {
         let dead = self.sessions.first_to_end(context.image).filter(|broker| self.sessions.end_ms(broker) <= now_ms);
         let records = match dead {
             Some(broker) => departures::fence(context, broker),
-            None if self.preferred.due_ms <= now_ms => self.preferred.run(preferred_elections(context), now_ms),
+            None if self.preferred.due_ms <= now_ms => {
+                let is_paused = |record: &MetadataRecord| matches!(record, MetadataRecord::PartitionChange(change) if self.moves.pauses_preferred(change.topic_id, change.partition_id, now_ms));
+                self.preferred.run(preferred_elections(context).filter(|record| !is_paused(record)), now_ms)
+            }
             None if self.unclean.due_ms <= now_ms => self.unclean.run(unclean_elections(context), now_ms),
             None => Vec::new(),
         };

@@ -20,15 +20,29 @@ const UNKNOWN_EPOCH: i64 = -1;
 
 /// Decides the proposals of a leader. Each partition has its own result, unless the broker epoch of the leader is stale.
 pub fn alter_partition(context: &Context<'_>, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
+    decide_each(context, request, |rules, old, proposal| decide(rules, request.broker_id, old, proposal))
+}
+
+/// Passes each entry of a request to `decide`, with the current state of its partition.
+pub(crate) fn decide_each(
+    context: &Context<'_>,
+    request: &AlterPartitionRequest,
+    mut decide: impl FnMut(&TopicRules<'_>, &Partition, &Proposal) -> Result<Decision<PartitionData>, ErrorCode>,
+) -> Decision<AlterPartitionResponse> {
     if let Err(refusal) = check_epoch(context.image, request.broker_id, request.broker_epoch) {
         return Decision::unchanged(AlterPartitionResponse { error_code: refusal.error.code(), ..Default::default() });
     }
+    let mut decide = |context: &Context<'_>, topic_id: Uuid, proposal: &Proposal| {
+        let topic = context.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let old = topic.partition(proposal.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        decide(&TopicRules::new(context, topic), old, proposal)
+    };
     // A request can contain a partition twice. The second proposal must see the new partition epoch.
     let mut draft = Draft::new(context);
     let of_topic = |topic: &TopicProposals| {
         let of_partition = |proposal: &Proposal| {
             draft.step(|context| {
-                let decided = decide(context, request.broker_id, topic.topic_id, proposal);
+                let decided = decide(context, topic.topic_id, proposal);
                 decided.unwrap_or_else(|error| Decision::unchanged(refused(proposal, error)))
             })
         };
@@ -39,23 +53,21 @@ pub fn alter_partition(context: &Context<'_>, request: &AlterPartitionRequest) -
 }
 
 fn decide(
-    context: &Context<'_>,
+    rules: &TopicRules<'_>,
     sender: i32,
-    topic_id: Uuid,
+    old: &Partition,
     proposal: &Proposal,
 ) -> Result<Decision<PartitionData>, ErrorCode> {
-    let topic = context.image.topics.by_id(topic_id).ok_or(ErrorCode::UnknownTopicId)?;
-    let old = topic.partition(proposal.partition_index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     if withdrawal(sender, proposal.partition_index, old).as_ref() == Some(proposal) {
-        return withdraw(&TopicRules::new(context, topic), sender, old, proposal);
+        return withdraw(rules, sender, old, proposal);
     }
     check_leader(old, sender, proposal)?;
     let isr: Vec<i32> = members(proposal).map(|(id, _)| id).collect();
     let recovery = LeaderRecovery::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
     check_isr(old, &isr, recovery)?;
-    check_members(context.image, old, proposal)?;
+    check_members(rules.image, old, proposal)?;
     let cause = Cause::Proposal(&isr, recovery);
-    let Some(change) = TopicRules::new(context, topic).change(proposal.partition_index, old, cause) else {
+    let Some(change) = rules.change(proposal.partition_index, old, cause) else {
         return Ok(Decision::unchanged(accepted(proposal, old)));
     };
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
@@ -103,13 +115,18 @@ fn members(proposal: &Proposal) -> impl Iterator<Item = (i32, i64)> {
 }
 
 fn check_leader(partition: &Partition, sender: i32, proposal: &Proposal) -> Result<(), ErrorCode> {
+    match check_epochs(partition, proposal) {
+        Ok(()) | Err(ErrorCode::InvalidUpdateVersion) if sender != partition.leader => Err(ErrorCode::InvalidRequest),
+        checked => checked,
+    }
+}
+
+pub(crate) fn check_epochs(partition: &Partition, proposal: &Proposal) -> Result<(), ErrorCode> {
     if proposal.leader_epoch > partition.leader_epoch || proposal.partition_epoch > partition.partition_epoch {
         // Only a newer controller can have written these epochs.
         Err(ErrorCode::NotController)
     } else if proposal.leader_epoch < partition.leader_epoch {
         Err(ErrorCode::FencedLeaderEpoch)
-    } else if sender != partition.leader {
-        Err(ErrorCode::InvalidRequest)
     } else if proposal.partition_epoch < partition.partition_epoch {
         Err(ErrorCode::InvalidUpdateVersion)
     } else {
@@ -136,7 +153,7 @@ fn check_members(image: &Image, partition: &Partition, proposal: &Proposal) -> R
     if are_eligible { Ok(()) } else { Err(ErrorCode::IneligibleReplica) }
 }
 
-fn accepted(proposal: &Proposal, partition: &Partition) -> PartitionData {
+pub(crate) fn accepted(proposal: &Proposal, partition: &Partition) -> PartitionData {
     PartitionData {
         partition_index: proposal.partition_index,
         error_code: ErrorCode::None.code(),

@@ -1,6 +1,6 @@
 //! The occasions for elections: an unfenced broker, a timer, and ElectLeaders (KIP-183, KIP-460).
 
-use metadata::{Index, Topic};
+use metadata::{Image, Index, Partition, Topic};
 use protocol::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, MetadataRecord, PartitionChangeRecord};
@@ -99,7 +99,8 @@ fn elect_leader(
         let message = "Leader election not needed for topic partition.";
         return Err(Refusal::new(ErrorCode::ElectionNotNeeded, message));
     }
-    match TopicRules::new(context, topic).change(partition_id, partition, election) {
+    let cause = empty_leader(context.image, partition).filter(|_| !is_preferred).map_or(election, Cause::EmptyLeader);
+    match TopicRules::new(context, topic).change(partition_id, partition, cause) {
         Some(change) if change.leader >= 0 => Ok(change),
         _ if is_preferred => {
             let message = "The preferred leader was not available.";
@@ -110,4 +111,18 @@ fn elect_leader(
             Err(Refusal::new(ErrorCode::EligibleLeadersNotAvailable, message))
         }
     }
+}
+
+/// Returns a running broker of a partition whose replicas have all lost their log directories. A broker that is only down keeps its
+/// directories, until an operator unregisters it. Only an operator's election asks for this, because it discards all records.
+fn empty_leader(image: &Image, partition: &Partition) -> Option<i32> {
+    let cluster = &image.cluster;
+    let is_lost =
+        |id: &i32| cluster.broker(*id).is_none() || !cluster.is_directory_online(*id, partition.directory_of(*id));
+    partition
+        .replicas
+        .iter()
+        .copied()
+        .find(|id| cluster.is_active(*id))
+        .filter(|_| partition.replicas.iter().all(is_lost))
 }

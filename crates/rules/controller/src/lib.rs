@@ -11,6 +11,7 @@
 //! |---|---|
 //! | [`ActiveController::detect_restart`], then [`ActiveController::register_broker`] | BrokerRegistration |
 //! | [`ActiveController::heartbeat`] | BrokerHeartbeat |
+//! | [`ActiveController::move_leaders`] | AlterPartition, if it [moves leaders](moves_leaders) |
 //! | [`ActiveController::connection_closed`] | a peer closed or reset a connection of the controller listener |
 //! | [`ActiveController::broker_died`] | at the start, for a quorum leader that died and for this node's previous process |
 //! | [`ActiveController::tick`] | at [`ActiveController::next_tick_ms`], which each input can change |
@@ -62,8 +63,10 @@ mod delegation_tokens;
 mod delete_topics;
 mod departures;
 mod directories;
+mod disk_health;
 mod draft;
 mod elections;
+mod leader_moves;
 mod lifecycle;
 mod mutation_quota;
 mod partition_change;
@@ -94,7 +97,9 @@ pub use departures::unregister_broker;
 pub use directories::{
     Assignment, assign_replicas_to_dirs, assignment_request, cordon_directories, set_online_directories,
 };
+pub use disk_health::DiskHealth;
 pub use elections::elect_leaders;
+pub use leader_moves::{leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};

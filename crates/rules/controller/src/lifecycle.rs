@@ -46,6 +46,7 @@ pub struct Lifecycle {
     registration: BrokerRegistrationRequest,
     broker_epoch: Option<i64>,
     is_recovered: bool,
+    has_hanging_disk: bool,
     lacks_directories: bool,
     follows_heartbeat: bool,
     offline_log_dirs: Vec<Uuid>,
@@ -68,6 +69,7 @@ impl Lifecycle {
             registration,
             broker_epoch: None,
             is_recovered: false,
+            has_hanging_disk: false,
             lacks_directories: false,
             follows_heartbeat: false,
             offline_log_dirs: Vec::new(),
@@ -114,7 +116,7 @@ impl Lifecycle {
             broker_id: self.registration.broker_id,
             broker_epoch,
             current_metadata_offset: metadata_offset,
-            want_fence: !self.is_recovered,
+            want_fence: !self.is_recovered || self.has_hanging_disk,
             want_shut_down: self.state == BrokerState::PendingControlledShutdown,
             offline_log_dirs: self.offline_log_dirs.clone(),
             cordoned_log_dirs: self.cordoned_log_dirs.clone(),
@@ -180,6 +182,11 @@ impl Lifecycle {
             self.offline_log_dirs.push(directory);
             self.has_news = true;
         }
+    }
+
+    /// While a disk hangs, the heartbeats ask the controller to fence this broker.
+    pub fn set_hanging_disk(&mut self, hangs: bool) {
+        self.has_news |= std::mem::replace(&mut self.has_hanging_disk, hangs) != hangs;
     }
 
     /// Sets the directories of `cordoned.log.dirs`. Heartbeats then need version 2.

@@ -6,9 +6,10 @@
 use std::cell::OnceCell;
 
 use config::keys::{Key, OfBroker, OfTopic, ValueType, broker, topic};
-use metadata::{Image, Index, LeaderRecovery, Partition, Topic};
+use metadata::{DirectoryId, Image, Index, LeaderRecovery, Partition, Topic};
 use protocol::Uuid;
 use protocol::messages::{MetadataRecord, PartitionChangeRecord};
+use replica::MoveReason;
 
 use crate::Context;
 use crate::placement::default_directory;
@@ -30,6 +31,10 @@ pub(crate) enum Cause<'a> {
     PreferredElection,
     /// Any available replica should lead, even if records are lost.
     UncleanElection,
+    /// All replicas are lost, and this broker should lead with an empty log.
+    EmptyLeader(i32),
+    /// The leader cannot continue for this reason, and this eligible replica should lead.
+    Move(MoveReason, i32),
     /// The replica on this broker is in this log directory.
     Directory(i32, Uuid),
     /// The partition should have these replicas, in this order.
@@ -54,9 +59,9 @@ pub(crate) fn change_partitions<'a>(
 
 /// The rules for the partitions of a topic. They read a setting only when a change needs it.
 pub(crate) struct TopicRules<'a> {
-    image: &'a Image,
+    pub(crate) image: &'a Image,
     config: &'a config::BrokerConfig,
-    topic: &'a Topic,
+    pub(crate) topic: &'a Topic,
     min_insync_replicas: OnceCell<usize>,
     allows_unclean_election: OnceCell<bool>,
 }
@@ -109,7 +114,12 @@ impl<'a> TopicRules<'a> {
         if !has_elr || self.has_min_isr(new) {
             return Vec::new();
         }
-        let is_complete = |id: &i32| old.has_committed_records(*id) && cause != Cause::UncleanShutdown(*id);
+        let has_lost_records = |id: i32| match cause {
+            Cause::UncleanShutdown(broker_id) => id == broker_id,
+            Cause::Move(MoveReason::LacksRecords, _) => id == old.leader,
+            cause => matches!(cause, Cause::EmptyLeader(_)),
+        };
+        let is_complete = |id: &i32| old.has_committed_records(*id) && !has_lost_records(*id);
         let mut elr: Vec<i32> =
             new.replicas.iter().copied().filter(|id| is_complete(id) && !new.isr.contains(id)).collect();
         elr.sort_unstable();
@@ -260,15 +270,23 @@ fn requested(image: &Image, old: &Partition, cause: Cause<'_>) -> Partition {
     match cause {
         Cause::Offline(broker_id) | Cause::UncleanShutdown(broker_id) => new.isr.retain(|id| *id != broker_id),
         Cause::Proposal(isr, recovery) => (new.isr, new.leader_recovery) = (isr.to_vec(), recovery),
-        Cause::Directory(broker_id, directory) => {
-            let of_replica = |id: &i32| if *id == broker_id { directory } else { old.directory_of(*id) };
-            new.directories = old.replicas.iter().map(of_replica).collect();
+        Cause::Directory(broker_id, directory) => new.directories = with_directory(old, broker_id, directory),
+        Cause::EmptyLeader(broker_id) => {
+            (new.leader, new.isr, new.leader_recovery) = (broker_id, vec![broker_id], LeaderRecovery::Recovering);
+            new.directories = with_directory(old, broker_id, DirectoryId::UNASSIGNED);
         }
+        Cause::Move(MoveReason::Unfit, leader) => new.leader = leader,
+        Cause::Move(_, leader) => (new.leader, new.isr) = (leader, vec![leader]),
         Cause::Reassignment(target) => start_reassignment(image, old, &mut new, target),
         Cause::Cancellation => keep_replicas(&mut new, old.original_replicas()),
         Cause::Unfenced(_) | Cause::PreferredElection | Cause::UncleanElection => {}
     }
     new
+}
+
+fn with_directory(partition: &Partition, broker_id: i32, directory: Uuid) -> Vec<Uuid> {
+    let of_replica = |id: &i32| if *id == broker_id { directory } else { partition.directory_of(*id) };
+    partition.replicas.iter().map(of_replica).collect()
 }
 
 /// Adds the new replicas, and puts the replicas to remove at the end. The target replaces that of a running reassignment.

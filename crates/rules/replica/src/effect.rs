@@ -54,6 +54,39 @@ pub enum Effect {
         /// The proposed in-sync replicas.
         isr: Vec<IsrMember>,
     },
+    /// Ask the controller for another leader. The replica repeats this while the reason lasts.
+    MoveLeader(LeaderMove),
+}
+
+/// A replica's request for another leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct LeaderMove {
+    /// The reason, which also determines the new leader.
+    pub reason: MoveReason,
+    /// The leader epoch that must end.
+    pub leader_epoch: i32,
+    /// The partition epoch on which the request is based.
+    pub partition_epoch: i32,
+}
+
+/// The reason for a [`LeaderMove`]. Its number continues the leader recovery states of AlterPartition, which carries the request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum MoveReason {
+    /// The leader lacks committed records that this eligible follower has. The follower wants to lead.
+    LacksRecords = 2,
+    /// This follower is in the ELR, and gets no answers from the leader. It wants to lead. The shell sends the request only if the leader
+    /// accepts no connection, and enough other replicas do: see [`Replica::peers_needed`](crate::Replica::peers_needed).
+    Unreachable = 3,
+    /// This leader is much slower than its followers. Any other in-sync replica should lead.
+    Unfit = 4,
+}
+
+impl MoveReason {
+    /// Returns `None` for Kafka's recovery states, and for unknown numbers.
+    pub fn from_code(code: i8) -> Option<MoveReason> {
+        let all = [MoveReason::LacksRecords, MoveReason::Unreachable, MoveReason::Unfit];
+        all.into_iter().find(|reason| *reason as i8 == code)
+    }
 }
 
 /// A member of a proposed ISR.

@@ -2,6 +2,9 @@
 
 use crate::{Effect, EpochEnd, FetchAnswer, FetchPosition, LogOffsets, divergence};
 
+/// The longest time for which a follower keeps committed records that its leader lacks, unless it can lead itself.
+const KEEP_MAX_MS: i64 = 600_000;
+
 /// What the follower does at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Step {
@@ -26,13 +29,45 @@ pub(crate) struct Follower {
     pub(crate) leader_high_watermark: i64,
     /// The leader's log start offset in its last answer. -1 before the first answer.
     pub(crate) leader_log_start: i64,
+    /// The time of the leader's last answer, or of the start of this role.
+    pub(crate) answered_ms: i64,
+    /// Since when the follower refuses to truncate committed records.
+    pub(crate) keeps_since_ms: Option<i64>,
+    /// Whether the controller can make this follower the leader on its request. Apache Kafka cannot.
+    pub(crate) can_move_leader: bool,
 }
 
 impl Follower {
     /// A replica that `is_electable` has missed no unclean election.
-    pub(crate) fn new(leader: i32, leader_epoch: i32, is_electable: bool) -> Follower {
-        let (step, knows_start) = (Step::Flushing, is_electable);
-        Follower { leader, leader_epoch, step, knows_start, leader_high_watermark: -1, leader_log_start: -1 }
+    pub(crate) fn new(leader: i32, leader_epoch: i32, is_electable: bool, now_ms: i64) -> Follower {
+        Follower {
+            leader,
+            leader_epoch,
+            step: Step::Flushing,
+            knows_start: is_electable,
+            leader_high_watermark: -1,
+            leader_log_start: -1,
+            answered_ms: now_ms,
+            keeps_since_ms: None,
+            can_move_leader: true,
+        }
+    }
+
+    /// Whether an answer shows that the leader lacks records below the follower's high watermark.
+    pub(crate) fn leader_lacks(&self, log: &LogOffsets, answer: FetchAnswer, high_watermark: i64) -> bool {
+        let common_end = match answer {
+            _ if !answer.is_possible() || self.asks_for_start(log) => return false,
+            FetchAnswer::DivergingEpoch { leader, local } => divergence::truncation_offset(leader, local, log.end),
+            FetchAnswer::OutOfRange { log_end, .. } => log_end,
+            _ => return false,
+        };
+        common_end < high_watermark
+    }
+
+    /// Whether the follower keeps the committed records that its leader lacks.
+    pub(crate) fn keeps_records(&mut self, now_ms: i64, is_electable: bool, has_elr: bool) -> bool {
+        let has_time = now_ms - *self.keeps_since_ms.get_or_insert(now_ms) < KEEP_MAX_MS;
+        (is_electable && self.can_move_leader) || ((is_electable || has_elr) && has_time)
     }
 
     /// Fetches from the end of the log if the disk has all of it. Otherwise the next flush continues.
@@ -72,6 +107,7 @@ impl Follower {
     }
 
     pub(crate) fn answered(&mut self, log: &LogOffsets, answer: FetchAnswer) -> Option<Effect> {
+        self.keeps_since_ms.take_if(|_| !matches!(answer, FetchAnswer::Error(_)));
         match answer {
             _ if !answer.is_possible() => self.continue_fetching(log, true),
             FetchAnswer::Records { log_start, .. }

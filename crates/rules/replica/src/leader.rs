@@ -2,8 +2,10 @@
 
 use protocol::ErrorCode;
 
+use crate::handover::Handover;
 use crate::isr::Isr;
 use crate::remote_replica::RemoteReplica;
+use crate::slowness::Lateness;
 use crate::{Broker, EpochEnd, FollowerFetch, IsrMember, Now, PartitionState, Settings, divergence};
 
 /// The role of the leader.
@@ -20,6 +22,11 @@ pub(crate) struct Leader {
     pub(crate) isr: Isr,
     /// As in the metadata. 0 while the ISR is newer than the metadata, because a new replica may have become eligible since.
     pub(crate) incomplete_new_replicas: usize,
+    /// The delays of the own disk, compared with the followers.
+    lateness: Lateness,
+    /// The log end offset at the last measurement of the disk.
+    measured_end: i64,
+    pub(crate) handover: Option<Handover>,
 }
 
 impl Leader {
@@ -36,7 +43,20 @@ impl Leader {
             followers: brokers.map(follower).collect(),
             isr: Isr::new(partition.isr.clone()),
             incomplete_new_replicas: partition.incomplete_new_replicas,
+            lateness: Lateness::default(),
+            measured_end: now.log.end,
+            handover: None,
         }
+    }
+
+    /// Starts the next epoch of the same leader. With old metadata versions, the removal of a slow follower causes one.
+    pub(crate) fn next_epoch(&self, partition: &PartitionState, now: Now) -> Leader {
+        let mut next = Leader::new(self.broker_id, self.first_epoch, partition, now);
+        for follower in &mut next.followers {
+            let known = self.followers.iter().find(|known| known.broker.id == follower.broker.id);
+            follower.pace = known.map(|known| known.pace).unwrap_or_default();
+        }
+        next
     }
 
     /// Replaces the list of replicas, and keeps what is known about those that stay.
@@ -54,7 +74,9 @@ impl Leader {
     pub(crate) fn set_isr(&mut self, isr: &[i32]) {
         let is_removed = |id| self.isr.may_contain(id) && !isr.contains(&id);
         for follower in self.followers.iter_mut().filter(|follower| is_removed(follower.broker.id)) {
+            let pace = follower.pace;
             *follower = RemoteReplica::new(follower.broker, None);
+            follower.pace = pace;
         }
         self.isr = Isr::new(isr.to_vec());
     }
@@ -72,15 +94,46 @@ impl Leader {
         now: Now,
         fetch: &FollowerFetch,
         epoch_end: Option<EpochEnd>,
+        settings: &Settings,
     ) -> Result<Option<EpochEnd>, ErrorCode> {
         let follower = self.followers.iter_mut().find(|follower| follower.broker.id == fetch.broker_id);
         // The follower knows newer metadata than this leader. With this error, it tries again.
         let follower = follower.ok_or(ErrorCode::UnknownLeaderEpoch)?;
         let diverging = divergence::find(&fetch.position, &now.log, epoch_end)?;
         if diverging.is_none() {
-            follower.fetched(now, fetch)?;
+            follower.fetched(now, fetch, settings)?;
         }
         Ok(diverging)
+    }
+
+    /// Starts the clocks of the other followers, if enough in-sync followers have the records below `offset`, for which a producer waits.
+    pub(crate) fn note_overdue(&mut self, now: Now, offset: i64, settings: &Settings) {
+        let confirmed = self.in_sync_followers().filter(|follower| follower.end_offset() >= Some(offset)).count();
+        if confirmed + 1 >= self.size_without_slow(settings) {
+            let behind =
+                self.followers.iter_mut().filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
+            behind.for_each(|follower| follower.pace.fell_behind(offset, now.uptime_ms));
+        }
+    }
+
+    /// Compares a write of the own disk with the confirmations of the followers, and begins a handover if the disk stays slower.
+    pub(crate) fn disk_measured(&mut self, now: Now, write_ms: i64, settings: &Settings) {
+        let has_new_records = std::mem::replace(&mut self.measured_end, now.log.end) < now.log.end;
+        let slowest_ms = self.in_sync_followers().map(|follower| follower.confirmation_ms).max();
+        let Some(slowest_ms) = slowest_ms.filter(|_| has_new_records) else { return };
+        let is_slow = self.lateness.add(now.uptime_ms, write_ms - slowest_ms, settings);
+        if is_slow && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
+            self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms });
+        }
+    }
+
+    fn in_sync_followers(&self) -> impl Iterator<Item = &RemoteReplica> {
+        self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id))
+    }
+
+    /// Returns the size that the ISR keeps if it removes slow followers. Slowness never leaves the records on a single disk.
+    fn size_without_slow(&self, settings: &Settings) -> usize {
+        self.min_isr(settings).max(2)
     }
 
     /// Notes the end of the log, which grows without an input.
@@ -108,12 +161,16 @@ impl Leader {
             // Committed records of earlier epochs may lie above the high watermark that a new leader knows.
             false => follower.can_join(high_watermark.max(self.epoch_start)) && !lags(follower),
         };
-        let differs = |follower: &RemoteReplica| belongs(follower) != is_member(follower);
-        if !self.isr.can_propose() || !self.followers.iter().any(differs) {
-            return None;
-        }
-        let followers = self.followers.iter().filter(|follower| belongs(follower)).map(|follower| follower.broker.id);
-        Some(std::iter::once(self.broker_id).chain(followers).collect())
+        let caught_up = self.followers.iter().filter(|follower| belongs(follower));
+        let mut spare = (caught_up.clone().count() + 1).saturating_sub(self.size_without_slow(settings));
+        let stays = move |follower: &&RemoteReplica| {
+            let leaves = spare > 0 && follower.pace.is_slow(now.uptime_ms);
+            spare -= usize::from(leaves);
+            !leaves
+        };
+        let wanted = caught_up.filter(stays).map(|follower| follower.broker.id);
+        let is_current = wanted.clone().eq(self.in_sync_followers().map(|follower| follower.broker.id));
+        (self.isr.can_propose() && !is_current).then(|| std::iter::once(self.broker_id).chain(wanted).collect())
     }
 
     /// Returns the members of the proposed ISR with their broker epochs.
@@ -148,8 +205,7 @@ impl Leader {
 
     /// Whether the ISR has fewer members than `min.insync.replicas` requires.
     pub(crate) fn is_under_min_isr(&self, settings: &Settings) -> bool {
-        let followers = self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id));
-        followers.count() + 1 < self.min_isr(settings)
+        self.in_sync_followers().count() + 1 < self.min_isr(settings)
     }
 
     /// Whether the ISR stays smaller than `min.insync.replicas` even if the controller accepts the proposal.

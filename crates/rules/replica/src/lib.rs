@@ -12,6 +12,9 @@
 //! | [`Replica::isr_answered`] | the controller answered an AlterPartition request, or the request timed out |
 //! | [`Replica::fetch_answered`] | the leader answered a fetch request of this follower, or the request timed out |
 //! | [`Replica::truncated`] | the shell executed [`Effect::Truncate`] or [`Effect::StartAgainAt`] |
+//! | [`Replica::commit_awaited`] | a request waits until the followers have its records |
+//! | [`Replica::disk_measured`] | before each tick, if the log directory has finished a write since the last one |
+//! | [`Replica::moves_unsupported`] | the controller does not understand [`Effect::MoveLeader`] |
 //! | [`Replica::directory_failed`] | the log directory is offline |
 //! | [`Replica::configure`] | a setting changed |
 //! | [`Replica::tick`] | at least twice in each `replica.lag.time.max.ms` |
@@ -25,6 +28,7 @@
 //! | [`Effect::RaiseLogStart`] | delete the records below an offset, as the leader did |
 //! | [`Effect::RaiseHighWatermark`] | let consumers read up to this offset, and answer the producers that waited for it |
 //! | [`Effect::AlterPartition`] | ask the controller to change the in-sync replicas (ISR) |
+//! | [`Effect::MoveLeader`] | ask the controller for another leader |
 //!
 //! Records of producers do not pass through the replica. The log appends them, and the replica learns its new end from the next input.
 //!
@@ -46,8 +50,13 @@
 //! The leader counts a replica as in sync as soon as it proposes it to the controller (KIP-497), and until the controller has removed it.
 //!
 //! # Truncation below the high watermark
-//! After a clean election, a follower never truncates below its high watermark. After an unclean election it must. A follower cannot see
-//! the difference if it was offline during the election. Apache Kafka logs a warning and truncates, and so should the shell.
+//! A leader lacks committed records after an unclean election, or if its disk has lost them, for example by a restored snapshot. An eligible
+//! follower has missed no unclean election, so it keeps its records and asks to lead. Any other follower waits for up to 10 minutes while the
+//! ELR has members, because by joining the ISR it would end their eligibility. It then truncates, and the shell saves the records first.
+//!
+//! # Slow replicas
+//! A follower that delays most confirmations leaves the ISR, if `min.insync.replicas` and at least two replicas remain. A leader whose disk is
+//! much slower than its followers hands over. `docs/decisions/bad-machines.md` has the reasons.
 //!
 //! # Tests
 //! `tests/all/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster, and random schedules with
@@ -59,6 +68,7 @@ mod divergence;
 mod effect;
 mod fetch;
 mod follower;
+mod handover;
 mod isr;
 mod leader;
 mod log;
@@ -67,8 +77,9 @@ mod quota;
 mod remote_replica;
 mod replica;
 mod requests;
+mod slowness;
 
-pub use effect::{Effect, IsrMember};
+pub use effect::{Effect, IsrMember, LeaderMove, MoveReason};
 pub use fetch::{FetchAnswer, FetchPosition, FollowerFetch};
 pub use isr::AlteredIsr;
 pub use log::{EpochEnd, LogOffsets, Now};

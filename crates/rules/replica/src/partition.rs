@@ -46,6 +46,8 @@ pub struct Settings {
     pub min_insync_replicas: usize,
     /// `replica.lag.time.max.ms` of the broker.
     pub replica_lag_time_max_ms: i64,
+    /// `yeoul.replica.slow.ms` of the broker. With 0, no replica counts as slow.
+    pub slow_ms: i64,
 }
 
 impl Settings {

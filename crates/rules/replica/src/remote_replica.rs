@@ -3,7 +3,8 @@
 use protocol::ErrorCode;
 
 use crate::isr::REQUEST_LIFETIME_MS;
-use crate::{Broker, FollowerFetch, IsrMember, Now};
+use crate::slowness::Pace;
+use crate::{Broker, FollowerFetch, IsrMember, Now, Settings};
 
 /// The last fetch request of a follower in this leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -24,12 +25,15 @@ pub(crate) struct RemoteReplica {
     last_fetch: Option<LastFetch>,
     /// The last time at which the follower had all records on disk. `None` if it never had.
     caught_up_ms: Option<i64>,
+    /// The time that the follower needed for its last records.
+    pub(crate) confirmation_ms: i64,
+    pub(crate) pace: Pace,
 }
 
 impl RemoteReplica {
     /// A replica in the ISR counts as caught up when the leader epoch starts.
     pub(crate) fn new(broker: Broker, caught_up_ms: Option<i64>) -> RemoteReplica {
-        RemoteReplica { broker, last_fetch: None, caught_up_ms }
+        RemoteReplica { broker, last_fetch: None, caught_up_ms, confirmation_ms: 0, pace: Pace::default() }
     }
 
     /// Returns the end of the follower's log on disk. `None` if it has not fetched in this leader epoch.
@@ -50,12 +54,16 @@ impl RemoteReplica {
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` if an earlier process of the broker sent the request. The broker may have lost records since (KIP-903).
-    pub(crate) fn fetched(&mut self, now: Now, fetch: &FollowerFetch) -> Result<(), ErrorCode> {
+    pub(crate) fn fetched(&mut self, now: Now, fetch: &FollowerFetch, settings: &Settings) -> Result<(), ErrorCode> {
         // A broker epoch that the metadata never confirms must not exclude the registered process for ever.
         let recent = self.last_fetch.filter(|last| now.uptime_ms - last.at_ms < REQUEST_LIFETIME_MS);
         let newest_epoch = recent.map_or(self.broker.epoch, |last| last.broker_epoch.max(self.broker.epoch));
         if fetch.broker_epoch != -1 && fetch.broker_epoch < newest_epoch {
             return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        if self.end_offset().is_some_and(|end| fetch.position.offset > end) {
+            self.confirmation_ms = self.caught_up_ms.map_or(0, |at_ms| now.uptime_ms - at_ms);
+            self.pace.confirmed(fetch.position.offset, now.uptime_ms, settings);
         }
         self.caught_up_ms = self.caught_up_ms.max(self.caught_up_by(now, fetch.position.offset));
         self.last_fetch = Some(LastFetch {
@@ -107,7 +115,7 @@ impl RemoteReplica {
     /// Whether the follower is about to join the ISR. The high watermark waits for it. Otherwise the follower could not reach it while
     /// producers keep writing.
     pub(crate) fn is_joining(&self, now: Now, lag_time_max_ms: i64) -> bool {
-        self.is_eligible() && self.caught_up_within(now, lag_time_max_ms)
+        self.is_eligible() && self.caught_up_within(now, lag_time_max_ms) && !self.pace.is_slow(now.uptime_ms)
     }
 
     /// The registration of the broker changed. A new process may have lost records that the previous one had.

@@ -8,8 +8,8 @@ use crate::follower::Follower;
 use crate::isr::{Isr, Rejection};
 use crate::leader::Leader;
 use crate::{
-    AlteredIsr, Broker, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState,
-    Settings,
+    AlteredIsr, Broker, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LeaderMove, LogOffsets,
+    MoveReason, Now, PartitionState, Settings,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -33,8 +33,14 @@ pub struct Replica {
     pub(crate) is_in_sync: bool,
     /// Whether the ISR or the ELR in the metadata contains this replica.
     pub(crate) is_electable: bool,
+    /// Whether the ELR in the metadata has members.
+    pub(crate) has_elr: bool,
+    /// The number of replicas in the metadata.
+    pub(crate) replica_count: usize,
     /// Exclusive.
     pub(crate) high_watermark: i64,
+    /// The end of the records for whose commit a request has waited.
+    awaited_end: i64,
     pub(crate) role: Role,
     /// Number of the last AlterPartition request.
     last_request: u64,
@@ -52,7 +58,10 @@ impl Replica {
             partition_epoch: -1,
             is_in_sync: false,
             is_electable: false,
+            has_elr: false,
+            replica_count: 0,
             high_watermark,
+            awaited_end: 0,
             role: Role::Idle,
             last_request: 0,
             effects: VecDeque::new(),
@@ -78,10 +87,11 @@ impl Replica {
         self.set_high_watermark_within(&now.log);
         self.is_in_sync = partition.isr.contains(&self.broker_id);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
+        (self.has_elr, self.replica_count) = (!partition.elr.is_empty(), partition.replicas.len());
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {
             role if partition.leader == Some(self.broker_id) => Role::Leader(self.lead(role, partition, now)),
             Role::Follower(follower) if new == old && partition.leader.is_some() => Role::Follower(follower),
-            _ => self.follow(partition, &now.log),
+            _ => self.follow(partition, now),
         };
         self.leader_epoch = partition.leader_epoch;
         self.partition_epoch = partition.partition_epoch;
@@ -99,16 +109,16 @@ impl Replica {
                 }
                 leader
             }
-            Role::Leader(leader) => Leader::new(self.broker_id, leader.first_epoch, partition, now),
+            Role::Leader(leader) => leader.next_epoch(partition, now),
             _ => Leader::new(self.broker_id, partition.leader_epoch, partition, now),
         }
     }
 
-    fn follow(&mut self, partition: &PartitionState, log: &LogOffsets) -> Role {
+    fn follow(&mut self, partition: &PartitionState, now: Now) -> Role {
         let has_replica = partition.replicas.iter().any(|broker| broker.id == self.broker_id);
         let Some(leader) = partition.leader.filter(|_| has_replica) else { return Role::Idle };
-        let mut follower = Follower::new(leader, partition.leader_epoch, self.is_electable);
-        self.effects.extend(follower.continue_fetching(log, false));
+        let mut follower = Follower::new(leader, partition.leader_epoch, self.is_electable, now.uptime_ms);
+        self.effects.extend(follower.continue_fetching(&now.log, false));
         Role::Follower(follower)
     }
 
@@ -139,11 +149,45 @@ impl Replica {
         }
     }
 
-    /// Removes lagging replicas from the ISR.
+    /// Removes lagging replicas from the ISR, and asks for another leader if this one is slow or silent.
     pub fn tick(&mut self, now: Now) {
+        let reason = match &mut self.role {
+            Role::Leader(leader) => {
+                leader.isr.tick(now.uptime_ms);
+                let handover = leader.handover.filter(|handover| handover.is_due(now.uptime_ms, self.high_watermark));
+                handover.map(|_| MoveReason::Unfit)
+            }
+            Role::Follower(follower) => {
+                let is_silent = now.uptime_ms - follower.answered_ms >= self.settings.replica_lag_time_max_ms;
+                (is_silent && self.is_electable && !self.is_in_sync).then_some(MoveReason::Unreachable)
+            }
+            Role::Idle | Role::Offline => None,
+        };
+        self.leader_changed(now, true);
+        reason.into_iter().for_each(|reason| self.move_leader(reason));
+    }
+
+    fn move_leader(&mut self, reason: MoveReason) {
+        let (leader_epoch, partition_epoch) = (self.leader_epoch, self.partition_epoch);
+        self.effects.push_back(Effect::MoveLeader(LeaderMove { reason, leader_epoch, partition_epoch }));
+    }
+
+    /// Notes that the controller cannot move a leader on request. An eligible follower then keeps its records for a limited time.
+    pub fn moves_unsupported(&mut self) {
+        if let Role::Follower(follower) = &mut self.role {
+            follower.can_move_leader = false;
+        }
+    }
+
+    /// Notes that a request waits for the commit of the records below `end_offset`. Only such records can show that a follower is slow.
+    pub fn commit_awaited(&mut self, end_offset: i64) {
+        self.awaited_end = self.awaited_end.max(end_offset);
+    }
+
+    /// Notes the duration of the log directory's last write. It excludes the time in the queue, so that overload does not look like a slow disk.
+    pub fn disk_measured(&mut self, now: Now, write_ms: i64) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.isr.tick(now.uptime_ms);
-            self.leader_changed(now, true);
+            leader.disk_measured(now, write_ms, &self.settings);
         }
     }
 
@@ -161,8 +205,9 @@ impl Replica {
         self.check_leader_epoch(Some(fetch.position.leader_epoch))?;
         let Role::Leader(leader) = &mut self.role else { return Err(ErrorCode::NotLeaderOrFollower) };
         leader.observe_log(now);
-        let diverging = leader.follower_fetched(now, fetch, epoch_end)?;
+        let diverging = leader.follower_fetched(now, fetch, epoch_end, &self.settings)?;
         if diverging.is_none() {
+            leader.note_overdue(now, fetch.position.offset.min(self.awaited_end), &self.settings);
             self.leader_changed(now, false);
         }
         Ok(diverging)
@@ -206,11 +251,24 @@ impl Replica {
     /// error is `REQUEST_TIMED_OUT`.
     pub fn fetch_answered(&mut self, now: Now, position: &FetchPosition, answer: FetchAnswer) {
         let Role::Follower(follower) = &mut self.role else { return };
-        if follower.awaits(position) {
-            let effect = follower.answered(&now.log, answer);
-            self.adopt_leader_offsets(&now.log);
-            self.effects.extend(effect);
+        if !follower.awaits(position) {
+            return;
         }
+        if answer != FetchAnswer::Error(ErrorCode::RequestTimedOut) {
+            follower.answered_ms = now.uptime_ms;
+        }
+        if follower.leader_lacks(&now.log, answer, self.high_watermark)
+            && follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr)
+        {
+            self.effects.extend(follower.continue_fetching(&now.log, true));
+            if self.is_electable {
+                self.move_leader(MoveReason::LacksRecords);
+            }
+            return;
+        }
+        let effect = follower.answered(&now.log, answer);
+        self.adopt_leader_offsets(&now.log);
+        self.effects.extend(effect);
     }
 
     /// Notes that the log was truncated, in the leader epoch of the effect.

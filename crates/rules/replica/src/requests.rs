@@ -85,6 +85,31 @@ impl Replica {
         Ok(self.high_watermark >= end_offset)
     }
 
+    /// Like [`Replica::is_committed`] for acks=1, after the leader's flush. The request waits for the followers only during a handover.
+    ///
+    /// # Errors
+    /// Those of [`Replica::is_committed`]. Without a handover, only `NOT_LEADER_OR_FOLLOWER`.
+    pub fn is_acknowledged(&self, now_ms: i64, leader_epoch: i32, end_offset: i64) -> Result<bool, ErrorCode> {
+        let leader = self.leader()?;
+        let stays = leader.handover.is_none_or(|handover| !handover.can_succeed(now_ms));
+        if stays && leader_epoch >= leader.first_epoch { Ok(true) } else { self.is_committed(leader_epoch, end_offset) }
+    }
+
+    /// Whether the controller could elect another replica in place of this leader, without a loss of committed records.
+    pub fn has_successor(&self) -> bool {
+        self.isr().len() > 1 || self.has_elr
+    }
+
+    /// Whether this follower refuses to truncate committed records that its leader lacks.
+    pub fn keeps_records(&self) -> bool {
+        matches!(self.role, Role::Follower(follower) if follower.keeps_since_ms.is_some())
+    }
+
+    /// Returns how many other followers must answer this one before it replaces an unreachable leader. With fewer, it could commit nothing.
+    pub fn peers_needed(&self) -> usize {
+        self.settings.min_isr(self.replica_count).saturating_sub(1)
+    }
+
     /// Checks whether the leader can answer ListOffsets for the latest offset (KIP-207).
     ///
     /// # Errors

@@ -27,7 +27,8 @@ fn main() {
         elr: Vec::new(),
         incomplete_new_replicas: 0,
     };
-    let mut leader = Replica::new(1, Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 30_000 }, 10);
+    let mut leader =
+        Replica::new(1, Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 30_000, slow_ms: 500 }, 10);
     leader.role_changed(now(0), &partition);
     let mut fetch_all = |uptime_ms| [2, 3].map(|id| leader.follower_fetched(now(uptime_ms), &fetch(id), None));
     assert_eq!(fetch_all(1), [Ok(None), Ok(None)]);

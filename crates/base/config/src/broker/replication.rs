@@ -42,6 +42,8 @@ impl ReplicaSelector {
 pub struct Replication {
     /// `replica.lag.time.max.ms`: a follower that stays behind for this long leaves the in-sync replicas.
     pub lag_time_max: Duration,
+    /// `yeoul.replica.slow.ms`: a replica that delays writes by this time is slow. Zero if no replica counts as slow.
+    pub slow_delay: Duration,
     /// `replica.selector.class`.
     pub selector: ReplicaSelector,
     /// `num.replica.fetchers`: connections for each leader and log directory.
@@ -71,6 +73,7 @@ impl Replication {
         let duration = |ms: i64| Duration::from_millis(u64::try_from(ms).unwrap_or(0));
         Replication {
             lag_time_max: duration(layers.get(REPLICA_LAG_TIME_MAX_MS)),
+            slow_delay: duration(layers.get(YEOUL_REPLICA_SLOW_MS)),
             selector: ReplicaSelector::read(layers),
             fetchers: layers.get(NUM_REPLICA_FETCHERS).unsigned_abs(),
             fetch_backoff: duration(layers.long(REPLICA_FETCH_BACKOFF_MS)),

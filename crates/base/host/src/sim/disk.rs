@@ -264,6 +264,14 @@ impl Disk for SimDisk {
         })
     }
 
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.change(|state| {
+            let file = state.names.get(from).cloned().ok_or(io::ErrorKind::NotFound)?;
+            state.change_names(NameChange::Add(to.to_owned(), file));
+            Ok(())
+        })
+    }
+
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         self.machine.check_power(self.boot())?;
         let state = self.machine.state.lock();

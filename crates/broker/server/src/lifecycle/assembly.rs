@@ -146,6 +146,7 @@ impl Assembly<'_> {
             outgoing,
             controller_channel: Default::default(),
             broker_channel: Default::default(),
+            health: Default::default(),
             loggers: options.loggers.clone(),
             stopping,
         });

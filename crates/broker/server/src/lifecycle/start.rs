@@ -20,7 +20,7 @@ use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
 use crate::membership::assignments::{self, Event};
 use crate::membership::heartbeats::Heartbeats;
-use crate::membership::{active_controller, registration, single_node, stored_epoch, voters};
+use crate::membership::{active_controller, health, registration, single_node, stored_epoch, voters};
 use crate::monitoring::http;
 use crate::monitoring::sampling;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
@@ -138,6 +138,8 @@ impl Server {
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
         }
+        let (own, bounds) = (Arc::clone(membership), self.network.bounds());
+        self.membership_tasks.spawn(health::watch(Arc::clone(node), own, Arc::clone(directories), bounds));
         if options.replacement.is_some() {
             self.membership_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
         }
@@ -209,8 +211,7 @@ impl Server {
             group_replicas::warn_at_start(&broker);
         }
         self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.partitions.moves)?;
-        self.retention =
-            Some(retention::spawn(self.log_dirs(), &broker.node.config().logs, broker.node.stopping.clone()));
+        self.retention = Some(retention::spawn(self.log_dirs(), &broker.node));
         producer_expiry::start(&broker.node, &broker.log_dirs);
         producer_memory::start(&broker.node, &broker.log_dirs);
         fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);

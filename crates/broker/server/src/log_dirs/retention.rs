@@ -7,19 +7,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::Logs;
-use quorum::watch;
+use protocol::Uuid;
 use storage::LogDir;
 use tokio::task::JoinHandle;
 
+use crate::node::Node;
+
 /// Checks these directories periodically until the broker stops.
-pub(crate) fn spawn(dirs: Vec<Arc<LogDir>>, settings: &Logs, mut stopping: watch::Receiver<bool>) -> JoinHandle<()> {
+pub(crate) fn spawn(dirs: Vec<Arc<LogDir>>, node: &Arc<Node>) -> JoinHandle<()> {
+    let (node, mut stopping, settings) = (Arc::clone(node), node.stopping.clone(), &node.config().logs);
     let first = milliseconds(settings.initial_task_delay_ms);
     let interval = milliseconds(settings.retention_check_interval_ms).max(Duration::from_millis(1));
     tokio::spawn(async move {
         let mut pause = first;
         while tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await.is_err() {
-            apply(&dirs).await;
+            apply(&node, &dirs).await;
             pause = interval;
         }
     })
@@ -29,10 +31,15 @@ fn milliseconds(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-async fn apply(dirs: &[Arc<LogDir>]) {
+async fn apply(node: &Node, dirs: &[Arc<LogDir>]) {
     for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
-        let dir = Arc::clone(dir);
+        let (dir, committed, node_id) = (Arc::clone(dir), node.quorum.image(), node.id);
+        let lags = move |topic_id: Uuid, number| {
+            let partition = committed.image.topics.by_id(topic_id).and_then(|topic| topic.partition(number));
+            partition.is_some_and(|known| known.replicas.contains(&node_id) && !known.isr.contains(&node_id))
+        };
         let applied = quorum::spawn_blocking(move || {
+            dir.expire_cut_records(lags);
             let path = dir.path().to_owned();
             dir.apply_retention().map_err(|error| (path, error))
         });

@@ -6,7 +6,8 @@ use std::time::Duration;
 use controller::{ActiveController, Arrival, Context, Decision, HeartbeatConnection};
 use host::threads::Mutex;
 use protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse,
+    BrokerRegistrationRequest, BrokerRegistrationResponse,
 };
 use quorum::{Address, Leadership, QuorumError};
 use tokio::sync::Notify;
@@ -104,6 +105,20 @@ pub(crate) async fn heartbeat(
     committed
         .await
         .unwrap_or_else(|error| BrokerHeartbeatResponse { error_code: error_code(error), ..Default::default() })
+}
+
+/// Answers an AlterPartition that moves leaders.
+pub(crate) async fn move_leaders(
+    node: &Node,
+    membership: &Membership,
+    request: &AlterPartitionRequest,
+) -> AlterPartitionResponse {
+    let committed = commit(node, membership, |controller, context, arrival| {
+        controller.move_leaders(context, request, arrival.now_ms)
+    });
+    committed
+        .await
+        .unwrap_or_else(|error| AlterPartitionResponse { error_code: error_code(error), ..Default::default() })
 }
 
 /// Returns the error code for a decision that the quorum did not commit.

@@ -66,7 +66,7 @@ async fn report_all(
 }
 
 fn report_failure(membership: &Membership, directories: &Directories) {
-    membership.directory_failed.notify_one();
+    membership.directories_changed.notify_one();
     fatal_reason(directories).into_iter().for_each(|reason| membership.fail(reason));
 }
 

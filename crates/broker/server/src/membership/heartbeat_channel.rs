@@ -35,6 +35,8 @@ pub(super) struct HeartbeatChannel {
     /// The last known leader. It may still lead while this node knows no leader, so its connection stays open.
     leader: Leadership,
     connection: Option<Connection>,
+    /// The number of heartbeats that have failed while the disk of the metadata log hangs.
+    detours: usize,
     timeout: Duration,
 }
 
@@ -42,7 +44,14 @@ impl HeartbeatChannel {
     pub(super) fn new(node: Arc<Node>, membership: Arc<Membership>) -> HeartbeatChannel {
         // A second attempt must fit into the session.
         let timeout = Duration::from_millis(node.config().values().long(BROKER_SESSION_TIMEOUT_MS).unsigned_abs() / 2);
-        HeartbeatChannel { leader: node.quorum.leadership().get(), node, membership, connection: None, timeout }
+        HeartbeatChannel {
+            leader: node.quorum.leadership().get(),
+            node,
+            membership,
+            connection: None,
+            detours: 0,
+            timeout,
+        }
     }
 
     /// Waits until the idle connection closes or the quorum has another leader.
@@ -68,15 +77,37 @@ impl HeartbeatChannel {
                 response.unwrap_or_else(|_| Err("the active controller did not respond in time".to_owned()))
             }
         };
-        response.inspect_err(|_| self.connection = None)
+        let is_misled = self.node.health.has_hanging_metadata.get();
+        let is_refused = matches!(&response, Ok(LifecycleResponse::Heartbeat(response)) if response.error_code != 0);
+        if response.is_err() || (is_refused && (is_misled || self.detours > 0)) {
+            (self.connection, self.detours) = (None, if is_misled { self.detours + 1 } else { 0 });
+        }
+        response
     }
 
     async fn exchange(&mut self, request: LifecycleRequest) -> Result<LifecycleResponse, String> {
-        if self.leader.leader_id == Some(self.node.id) {
+        let detour = self.detour();
+        if detour.is_none() && self.leader.leader_id == Some(self.node.id) {
             return Ok(decide_locally(&self.node, &self.membership, &request).await);
         }
-        let address = self.leader.address.clone().ok_or("the metadata quorum has no leader")?;
+        let address = detour.or(self.leader.address.clone()).ok_or("the metadata quorum has no leader")?;
         self.call(&address, request).await.map_err(|error| error.to_string())
+    }
+
+    /// A node cannot learn of a new active controller without a write to its disk. While that disk hangs, it tries the registered
+    /// controllers in turn. Otherwise its partitions would wait for the end of a whole further session.
+    fn detour(&self) -> Option<Address> {
+        let is_lost = self.detours > 0 || self.leader.leader_id == Some(self.node.id);
+        if !is_lost || !self.node.health.has_hanging_metadata.get() {
+            return None;
+        }
+        let (committed, config) = (self.node.quorum.image(), self.node.config());
+        let name = config.network.controller_listener_names.first()?;
+        let others = committed.image.cluster.controllers().filter(|known| known.controller_id != self.node.id);
+        let endpoints: Vec<_> =
+            others.flat_map(|known| &known.end_points).filter(|found| found.name == *name).collect();
+        let endpoint = endpoints.get(self.detours.checked_rem(endpoints.len())?)?;
+        Some(Address { host: endpoint.host.clone(), port: endpoint.port })
     }
 
     async fn call(&mut self, address: &Address, request: LifecycleRequest) -> Result<LifecycleResponse, ClientError> {

@@ -146,6 +146,7 @@ impl LifecycleShell {
         if incarnation.is_unfenced(before)
             && !incarnation.is_unfenced(after)
             && self.lifecycle.state() == BrokerState::Running
+            && !self.node.health.has_hanging_disk.get()
         {
             tracing::warn!("the controller has fenced this broker, because its heartbeats did not arrive in time");
         }
@@ -156,6 +157,7 @@ impl LifecycleShell {
         let directories = &self.directories;
         let failed = directories.opened().filter(|opened| opened.dir.failure().is_some());
         failed.for_each(|opened| self.lifecycle.directory_failed(opened.id));
+        self.lifecycle.set_hanging_disk(self.node.health.has_hanging_disk.get());
         self.lifecycle.cordon(directories.ids_of(&self.node.config().logs.cordoned_dirs));
     }
 
@@ -164,7 +166,7 @@ impl LifecycleShell {
             biased;
             () = self.shutdown.notified() => self.lifecycle.shut_down(),
             () = self.channel.disconnected() => self.lifecycle.disconnected(self.now_ms()),
-            () = self.membership.directory_failed.notified() => {}
+            () = self.membership.directories_changed.notified() => {}
             Ok(()) = self.published.changed() => {}
             () = sleep_until(&self.node, self.lifecycle.next_request_ms().unwrap_or(0)) => {}
         }
@@ -176,6 +178,10 @@ impl LifecycleShell {
             Ok(LifecycleResponse::Heartbeat(response)) => {
                 self.lifecycle.heartbeat_answered(&response, self.now_ms());
                 self.note_result(response.error_code.into());
+                if response.error_code == ErrorCode::None.code() {
+                    self.node.health.note_contact(self.now_ms());
+                    self.node.health.is_fenced.set(response.is_fenced);
+                }
             }
             Err(reason) => {
                 self.lifecycle.disconnected(self.now_ms());

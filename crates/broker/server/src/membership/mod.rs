@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `active_controller` | the sessions of all brokers and the periodic elections, while this node leads the quorum |
 //! | `assignments` | reports the directory of each replica, and failed directories |
+//! | `health` | gives up the roles of this node while a disk hangs, or while it reaches no other node |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
 //! | `registration` | the registration requests, and the registration of this controller |
 //! | `single_node` | the faster start and stop of a cluster with one node |
@@ -12,6 +13,7 @@
 
 pub(crate) mod active_controller;
 pub(crate) mod assignments;
+pub(crate) mod health;
 mod heartbeat_channel;
 pub(crate) mod heartbeats;
 pub(crate) mod registration;
@@ -51,15 +53,15 @@ impl Incarnation {
 pub(crate) struct Membership {
     pub(crate) incarnation: Incarnation,
     controller: active_controller::ControllerState,
-    /// Signals that a log directory went offline.
-    pub(crate) directory_failed: Notify,
+    /// Signals that a log directory went offline, hangs, or works again.
+    pub(crate) directories_changed: Notify,
     failure: watch::Sender<Option<String>>,
 }
 
 impl Membership {
     pub(crate) fn new(incarnation: Incarnation) -> Membership {
         let failure = watch::channel(None).0;
-        Membership { incarnation, controller: Default::default(), directory_failed: Notify::new(), failure }
+        Membership { incarnation, controller: Default::default(), directories_changed: Notify::new(), failure }
     }
 
     /// Reports that the node must stop. The reason contains advice.

@@ -14,7 +14,7 @@ use crate::network::Refusal;
 const SAME_REASON_AFTER: Duration = Duration::from_secs(60);
 
 /// The reasons, named after the setting to check or the cause. They are also the values of a metric label.
-const REASONS: [&str; 11] = [
+const REASONS: [&str; 12] = [
     "max.connections",
     "max.connections.per.ip",
     "max.connection.creation.rate",
@@ -26,6 +26,7 @@ const REASONS: [&str; 11] = [
     "connection_creation_rate",
     "TLS handshake",
     "waiting with memory",
+    "out of service",
 ];
 
 /// A counter and a log limiter for each reason.
@@ -59,6 +60,7 @@ impl Refusals {
             Refusal::TooFastFromAddress => 8,
             Refusal::Handshake(_) => 9,
             Refusal::Parked => 10,
+            Refusal::OutOfService => 11,
         };
         self.counts[index].fetch_add(1, Ordering::Relaxed);
         if let Refusal::Invalid(reason) | Refusal::Handshake(reason) = refusal
@@ -113,6 +115,7 @@ fn message(refusal: &Refusal) -> &'static str {
         Refusal::Parked => {
             "a waiting connection was closed; it held memory that other clients need: see queued.max.request.bytes"
         }
+        Refusal::OutOfService => "a connection was closed, so that its client asks another broker",
         Refusal::TooMany | Refusal::TooFast => "new connections are delayed",
         Refusal::Invalid(_) => "closing a connection",
         Refusal::Handshake(_) => "a TLS handshake failed",

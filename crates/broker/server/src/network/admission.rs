@@ -85,6 +85,8 @@ pub(super) struct Admission {
     total: usize,
     /// Client connections that are not being evicted, by connection id.
     clients: HashMap<u64, Arc<ConnectionState>>,
+    /// Whether the broker closes new client connections at once.
+    pub(super) refuses_clients: bool,
     /// The number of evicted client connections that are still open.
     evicted: usize,
     /// Connections before their login that are not being evicted, by listener and then oldest first.
@@ -119,6 +121,7 @@ impl Admission {
             limits,
             total: 0,
             clients: HashMap::default(),
+            refuses_clients: false,
             evicted: 0,
             at_gate: BTreeMap::new(),
             total_at_gate: 0,
@@ -173,6 +176,9 @@ impl Admission {
         if self.limits.listener(listener).role == Role::Clients {
             self.clients.insert(id, Arc::clone(state));
         }
+        if self.refuses_clients {
+            self.close_clients();
+        }
     }
 
     /// Tracks a connection before its login, instead of [`track`](Admission::track). It cannot displace a client that has logged in.
@@ -224,6 +230,12 @@ impl Admission {
                 self.evicted += 1;
             }
         }
+    }
+
+    /// Evicts all client connections that have logged in.
+    pub(super) fn close_clients(&mut self) {
+        self.evicted += self.clients.len();
+        self.clients.drain().for_each(|(_, state)| state.evict(Eviction::OutOfService));
     }
 
     /// Reports that a connection has closed.

@@ -22,6 +22,8 @@ pub(super) enum Eviction {
     SlowReader = 3,
     /// Others need the memory that it holds while it waits, and it did not return the memory when it was hurried.
     Parked = 4,
+    /// The broker cannot serve its clients, so they should ask another broker.
+    OutOfService = 5,
 }
 
 impl Eviction {
@@ -32,6 +34,7 @@ impl Eviction {
             Eviction::SlowRequest => Refusal::SlowRequest,
             Eviction::SlowReader => Refusal::SlowReader,
             Eviction::Parked => Refusal::Parked,
+            Eviction::OutOfService => Refusal::OutOfService,
         }
     }
 }
@@ -140,6 +143,7 @@ impl ConnectionState {
             2 => Poll::Ready(Eviction::SlowRequest),
             3 => Poll::Ready(Eviction::SlowReader),
             4 => Poll::Ready(Eviction::Parked),
+            5 => Poll::Ready(Eviction::OutOfService),
             _ => Poll::Ready(Eviction::TooManyConnections),
         }
     }

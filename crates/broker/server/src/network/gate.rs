@@ -48,7 +48,7 @@ fn refusal_of(eviction: Eviction) -> Refusal {
         Eviction::SlowRequest => Refusal::Invalid(
             "a large request before the login arrives too slowly, and other logins need its memory".into(),
         ),
-        Eviction::TooManyConnections | Eviction::SlowReader | Eviction::Parked => eviction.refusal(),
+        _ => eviction.refusal(),
     }
 }
 

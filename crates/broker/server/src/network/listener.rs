@@ -93,6 +93,19 @@ impl Bounds {
         drop(admission);
         self.0.changed.notify_waiters();
     }
+
+    /// Closes all client connections, even with unanswered requests.
+    pub fn close_clients(&self) {
+        self.0.admission.lock().close_clients();
+    }
+
+    /// While `refuses` is set, the broker keeps no client connection open.
+    pub fn refuse_clients(&self, refuses: bool) {
+        self.0.admission.lock().refuses_clients = refuses;
+        if refuses {
+            self.close_clients();
+        }
+    }
 }
 
 /// An admitted connection. Dropping it releases its place in the limits.

@@ -235,6 +235,8 @@ pub enum Refusal {
     SlowReader,
     /// The connection holds memory while it waits, and others need the memory: the connection is closed.
     Parked,
+    /// A disk of the broker hangs, or the broker reaches no other node: the connection is closed.
+    OutOfService,
     /// The client sent an invalid or unsupported request, for this reason: the connection is closed.
     Invalid(String),
     /// The TLS handshake failed, for this reason: the connection is closed.

@@ -6,6 +6,7 @@
 //! | `controller_channel`, `broker_channel` | requests to the active controller and to other brokers |
 //! | `connection_pool`, `outgoing` | the connections for these requests, with TLS and SASL |
 //! | `inspect` | the messages with which a console reaches another broker |
+//! | `health` | whether the disks and the links of this node work |
 //! | `listeners` | binds the listeners |
 //! | `internal_topics`, `memory` | the settings of Kafka's internal topics, and the shares of the memory (pure) |
 //! | `loggers` | the log levels that clients can change |
@@ -14,6 +15,7 @@
 pub(crate) mod broker_channel;
 pub(crate) mod connection_pool;
 pub(crate) mod controller_channel;
+pub(crate) mod health;
 pub(crate) mod inbox;
 pub(crate) mod inspect;
 pub(crate) mod internal_topics;
@@ -70,6 +72,7 @@ pub(crate) struct Node {
     pub(crate) outgoing: Outgoing,
     pub(crate) controller_channel: ControllerChannel,
     pub(crate) broker_channel: BrokerChannel,
+    pub(crate) health: health::Health,
     /// None if the process log does not belong to the broker.
     pub(crate) loggers: Option<Loggers>,
     /// Becomes true when the broker stops.

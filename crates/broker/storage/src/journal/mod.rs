@@ -83,6 +83,7 @@ pub struct Journal {
     writes: Histogram,
     stalls: Mutex<StallDetector>,
     stall_count: AtomicU64,
+    checkpoint_steps: AtomicU64,
     /// Held while a failure is reported to all logs and waiters. The journal must not resume before all of them know, or a log could lose
     /// records that it accepted after the failure.
     failing: Mutex<()>,
@@ -237,6 +238,7 @@ impl Journal {
             writes: Histogram::new(Scale::DURATION),
             stalls: Mutex::default(),
             stall_count: AtomicU64::new(0),
+            checkpoint_steps: AtomicU64::new(0),
             failing: Mutex::new(()),
             callbacks,
         }

@@ -26,6 +26,7 @@ pub(crate) struct StallDetector {
     last: Progress,
     /// When the journal last made progress or was idle.
     moved_at: Duration,
+    checked_at: Duration,
     is_reported: bool,
 }
 
@@ -34,7 +35,7 @@ impl StallDetector {
     pub(crate) fn note(&mut self, now: Duration, progress: Progress) -> Option<Duration> {
         let is_idle = progress.submitted <= progress.durable;
         let has_moved = (progress.durable, progress.written_bytes) != (self.last.durable, self.last.written_bytes);
-        self.last = progress;
+        (self.last, self.checked_at) = (progress, now);
         if is_idle || has_moved {
             self.moved_at = now;
             self.is_reported = false;
@@ -46,6 +47,11 @@ impl StallDetector {
         }
         self.is_reported = true;
         Some(stalled_for)
+    }
+
+    /// Returns how long there was no progress before the last check.
+    pub(crate) fn stalled_for(&self) -> Duration {
+        self.checked_at.saturating_sub(self.moved_at)
     }
 }
 
@@ -84,13 +90,23 @@ impl fmt::Display for WaitsFor {
 impl Journal {
     /// Returns a stall of the journal, if there is a new one, and counts it. Never blocks on disk I/O.
     pub(crate) fn find_stall(&self, now: Duration) -> Option<Stall> {
-        let (durable, written_bytes) = (self.durable(), self.written_bytes());
+        let (durable, written_bytes) =
+            (self.durable(), self.written_bytes() + self.checkpoint_steps.load(Ordering::Relaxed));
         // Rejected and lost entries are not waiting.
         let last = self.submitted();
         let submitted = if self.outcome(last).is_some() { durable } else { last };
         let lasts = self.stalls.lock().note(now, Progress { submitted, durable, written_bytes })?;
         self.count_stall();
         Some(Stall { lasts, entries: submitted.0 - durable.0, waits_for: self.waits_for() })
+    }
+
+    pub(crate) fn stalled_for(&self) -> Duration {
+        self.stalls.lock().stalled_for()
+    }
+
+    /// Notes a write or a flush of a checkpoint. An overloaded journal can wait long for its space, although the disk works.
+    pub(crate) fn note_checkpoint_step(&self) {
+        self.checkpoint_steps.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Counts a stall of the segment writers.

@@ -19,6 +19,7 @@ impl Log {
         loop {
             self.destage(&mut writer.lock())?;
             self.flush()?;
+            self.context.journal.note_checkpoint_step();
             // Before the flush, a segment writer whose own flush failed can have removed some of these records from the segments.
             // A truncation lowers the end.
             if self.is_deleted() || self.recovery_point() >= end.min(self.acknowledged_end()) {

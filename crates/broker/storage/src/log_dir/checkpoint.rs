@@ -55,6 +55,7 @@ impl Context {
 
     /// Pauses after a write to a segment, unless there is urgent work.
     pub(crate) fn pause_after_write(&self, pace: &mut Pace, written: usize) {
+        self.journal.note_checkpoint_step();
         let (used, capacity) = self.journal.ring_usage();
         let now = self.host.clock.monotonic();
         pace.note(now, self.journal.written_bytes(), RingFill { used, capacity });

@@ -11,6 +11,7 @@ use host::{HashMap, Host};
 
 use super::announcer::Announcer;
 use super::cleaned_offsets::CleanedOffsets;
+use super::cut_records::CutRecords;
 use super::health::Health;
 use super::rebuilds::Rebuilds;
 use super::removals::Removals;
@@ -43,6 +44,7 @@ pub(crate) struct Context {
     pub(crate) budget: Budget,
     pub(crate) removals: Removals,
     pub(crate) rebuilds: Rebuilds,
+    pub(super) cut_records: Mutex<Vec<CutRecords>>,
     pub(crate) logs: RwLock<HashMap<TopicPartition, Arc<Log>>>,
     /// Incomplete copies of logs from other log directories.
     pub(crate) futures: RwLock<HashMap<TopicPartition, Arc<Log>>>,

@@ -11,7 +11,7 @@ impl Context {
         self.remove_early() || self.reserve.release(&*self.host.disk)
     }
 
-    /// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments. Returns whether there was anything to
+    /// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else cut records. Returns whether there was anything to
     /// remove.
     pub(super) fn free_space(&self) -> bool {
         if self.remove_early() {
@@ -31,6 +31,6 @@ impl Context {
                 }
             }
         }
-        self.remove_early()
+        self.remove_early() || self.give_up_cut_records()
     }
 }

@@ -10,6 +10,7 @@ mod close;
 mod cold_pace;
 mod cold_reads;
 mod context;
+mod cut_records;
 mod delete;
 mod destager;
 mod disk_speed;

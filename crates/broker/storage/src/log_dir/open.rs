@@ -205,6 +205,9 @@ impl LogDir {
             self.deletions.lock().begin().notes.push(dir);
         } else if delete::is_deleted(name) {
             self.context.remove_after(vec![dir], Duration::ZERO);
+        } else if let Some(cut) = delete::is_stray(name).then(|| self.context.load_cut_records(&dir)).flatten() {
+            tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
+            self.context.cut_records.lock().push(cut);
         } else if delete::is_stray(name) {
             tracing::warn!(
                 dir = %dir.display(),
@@ -516,6 +519,7 @@ fn make_context(
         budget: Budget::new(options.tail_bytes_max),
         removals: Removals::default(),
         rebuilds: Rebuilds::default(),
+        cut_records: Mutex::default(),
         space_limits,
         reserve,
         options,

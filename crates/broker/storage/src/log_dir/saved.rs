@@ -1,6 +1,7 @@
 //! Moves the batches that recovery has saved to a stray directory, which neither Yeoul nor Apache Kafka removes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use host::DirEntry;
 
@@ -37,7 +38,7 @@ impl LogDir {
 
     fn move_to_stray(&self, log: &Log) -> Result<PathBuf, StorageError> {
         let (disk, dir) = (&*self.context.host.disk, log.dir());
-        let stray = self.create_stray(log)?;
+        let stray = self.create_stray(log, |_| Ok(()))?;
         let move_files = || {
             for entry in disk.list(dir)?.iter().filter(|entry| is_saved(entry)) {
                 disk.rename(&dir.join(&entry.name), &stray.join(&entry.name))?;
@@ -55,12 +56,18 @@ impl LogDir {
         Ok(stray)
     }
 
-    /// Creates a stray directory with the topic id of a log, which Apache Kafka expects. A start removes an incomplete directory.
-    fn create_stray(&self, log: &Log) -> Result<PathBuf, StorageError> {
+    /// Creates a stray directory with the topic id of a log, which Apache Kafka expects, and with the files that `fill` stores in it. A start
+    /// removes an incomplete directory.
+    pub(super) fn create_stray(
+        &self,
+        log: &Log,
+        fill: impl FnOnce(&Path) -> Result<(), StorageError>,
+    ) -> Result<PathBuf, StorageError> {
         let (disk, mut bits) = (&*self.context.host.disk, [0; 16]);
         self.context.host.random.fill(&mut bits);
         let [incomplete, stray] = [DELETED, STRAY].map(|suffix| unique_name(log.dir(), &bits, suffix));
         disk.create_dir_all(&incomplete).map_err(|source| StorageError::io(&incomplete, source))?;
+        fill(&incomplete).inspect_err(|_| self.context.remove_after(vec![incomplete.clone()], Duration::ZERO))?;
         if !log.id().topic_id.is_zero() {
             partition_metadata::store(disk, &incomplete.join(partition_metadata::NAME), log.id().topic_id)?;
         }

@@ -135,6 +135,10 @@ impl SegmentWriters {
         self.stalls.lock().note(now, Progress { submitted, durable, written_bytes: self.written_bytes() })
     }
 
+    pub(super) fn stalled_for(&self) -> Duration {
+        self.stalls.lock().stalled_for()
+    }
+
     /// Returns the bytes written since the last checkpoint.
     pub(super) fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Acquire)

@@ -2,17 +2,19 @@
 
 use std::time::Duration;
 
+use meter::HistogramReading;
+
 use super::LogDir;
 use super::context::Context;
 
 impl LogDir {
     /// Logs an error if appends are waiting, and the journal or the segment writers have made no progress for some time. The broker calls this
-    /// every second. Never blocks on disk I/O.
-    pub fn watch_writes(&self) {
+    /// at least every second. Returns the time without progress, which is zero for an idle directory. Never blocks on disk I/O.
+    pub fn watch_writes(&self) -> Duration {
         let now = self.context.host.clock.monotonic();
         self.watch_journal(now);
-        let Context { segment_writers, memory_writers, .. } = &*self.context;
-        if let Some(lasts) = segment_writers.find_stall(now).or_else(|| memory_writers.find_stall(now)) {
+        let Context { journal, segment_writers, memory_writers, .. } = &*self.context;
+        if let Some(lasts) = segment_writers.find_stall(now).or(memory_writers.find_stall(now)) {
             self.context.journal.count_stall();
             tracing::error!(
                 dir = %self.context.dir.display(),
@@ -20,6 +22,12 @@ impl LogDir {
                 lasts.as_secs()
             );
         }
+        journal.stalled_for().max(segment_writers.stalled_for()).max(memory_writers.stalled_for())
+    }
+
+    /// Returns the durations of all writes that producers have waited for, with their flushes. Never blocks on disk I/O.
+    pub fn write_times(&self) -> HistogramReading {
+        self.context.journal.write_times()
     }
 
     fn watch_journal(&self, now: Duration) {

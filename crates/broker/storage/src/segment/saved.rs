@@ -10,7 +10,7 @@ use host::OpenMode;
 use protocol::records::BatchHeader;
 
 use super::scan::Verified;
-use super::{PartitionDir, Segment, SegmentError};
+use super::{Segment, SegmentError};
 use crate::files::{is_full, names, remove_if_there};
 
 /// Bytes per write.
@@ -46,8 +46,9 @@ impl Segment {
         self.partition_dir.file(offset, names::SAVED)
     }
 
-    fn copy_to(&self, path: &Path, Range { start, end }: Range<u64>) -> Result<(), SegmentError> {
-        let PartitionDir { disk, path: dir, .. } = &*self.partition_dir;
+    /// Copies a range of the log file to a new file, and flushes that file and its name.
+    pub(crate) fn copy_to(&self, path: &Path, Range { start, end }: Range<u64>) -> Result<(), SegmentError> {
+        let (disk, dir) = (&self.partition_dir.disk, path.parent().unwrap_or(path));
         let io_error = |source| SegmentError::Io { path: path.to_owned(), source };
         let file = disk.open(path, OpenMode::ReadWrite).map_err(io_error)?;
         for position in (start..end).step_by(COPY_BYTES as usize) {

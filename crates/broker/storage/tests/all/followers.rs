@@ -1,10 +1,12 @@
 //! Logs of leaders and followers: who can append, and what a follower accepts from its leader.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use host::Random;
-use host::sim::{SeededRandom, SimDisk};
+use host::sim::{ManualClock, SeededRandom, SimDisk};
 use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, BatchHeader, set_base_offset_and_epoch};
@@ -449,4 +451,65 @@ fn the_search_for_a_late_retry_ends_at_the_log_start() {
     log.append_fetched(fetched(100, 1000, 5), 5).unwrap().wait().unwrap();
     log.lead_followers(6).unwrap();
     assert_eq!(late_retry(&log, 99, 6), None);
+}
+
+/// Returns a follower with 200 batches in several segments, and these batches.
+fn long_follower(dir: &LogDir) -> (Arc<Log>, Vec<Bytes>) {
+    let (log, batches) =
+        (follower(dir, 1), Vec::from_iter((0..200).map(|number| fetched(number, 2 * number as i64, 1))));
+    for batch in &batches {
+        log.append_fetched(batch.clone(), 1).and_then(|end| Ok(end.wait()?)).expect("the disk works");
+    }
+    (log, batches)
+}
+
+fn saved_bytes(disk: &SimDisk) -> Vec<u8> {
+    let content = |path: PathBuf| storage::files::load_whole(disk, &path).ok().flatten().expect("the file exists");
+    disk.files(".saved").into_iter().flat_map(content).collect()
+}
+
+#[sim::test]
+fn saved_records_survive_their_truncation_new_records_and_a_power_failure() {
+    for offset in [0, 6, 398] {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let (log, batches) = long_follower(&dir);
+        dir.save_before_truncation(&log, offset).unwrap();
+        assert!(offset > 6 || disk.files(".saved").len() > 2);
+        log.truncate(offset, 1).unwrap();
+        log.append_fetched(fetched(999, offset, 1), 1).unwrap().wait().unwrap();
+        dir.checkpoint().unwrap();
+        disk.lose_power(&SeededRandom::new(1));
+        drop(dir);
+        assert_eq!(open(&disk, 2).unwrap().0.cut_record_dirs().len(), 1);
+        assert!(saved_bytes(&disk) == batches[offset as usize / 2..].concat(), "from offset {offset}");
+    }
+}
+
+#[sim::test]
+fn saved_records_stay_for_seven_days_after_their_replica_is_in_sync() {
+    let (disk, clock, day) = (SimDisk::new(), Arc::new(ManualClock::new(NOW_MS)), Duration::from_secs(86_400));
+    let open = || LogDir::open(host_at(&disk, 1, &clock), Path::new(DIR), small_options()).unwrap().0;
+    let dir = open();
+    dir.save_before_truncation(&long_follower(&dir).0, 10).unwrap();
+    clock.advance(30 * day);
+    dir.expire_cut_records(|_, _| true);
+    dir.close().unwrap();
+    let dir = open();
+    for (days, stays) in [(7, true), (1, false)] {
+        clock.advance(days * day);
+        dir.expire_cut_records(|_, _| false);
+        assert_eq!(!disk.files(".saved").is_empty(), stays);
+    }
+}
+
+#[sim::test]
+fn a_copy_of_cut_records_never_fills_the_disk() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let (log, _) = long_follower(&dir);
+    dir.checkpoint().unwrap();
+    disk.set_free_bytes(Some(200));
+    assert!(dir.save_before_truncation(&log, 10).unwrap_err().is_disk_full());
+    assert!(disk.files("-stray").is_empty());
 }

@@ -31,6 +31,12 @@ fn commit<R: Message + Send + Sync + 'static>(
 
 impl Handle for AlterPartitionRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        if controller::moves_leaders(&self) {
+            let broker = Arc::clone(broker);
+            return call.working(async move {
+                active_controller::move_leaders(&broker.node, &broker.membership, &self).await
+            });
+        }
         let rejection = |error_code| AlterPartitionResponse { error_code, ..Default::default() };
         commit(broker, call, rejection, move |context| controller::alter_partition(context, &self))
     }

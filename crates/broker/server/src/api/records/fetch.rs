@@ -55,6 +55,7 @@ impl Handle for FetchRequest {
         let access = call.access(broker);
         if follower_id(&self).is_some() && access.allows(checks::fetch::FOLLOWER, "") {
             call.peer.is_follower.store(true, Ordering::Relaxed);
+            broker.node.health.note_contact(uptime_ms);
         }
         let slot = &call.slot();
         let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };

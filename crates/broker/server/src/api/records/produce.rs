@@ -234,7 +234,8 @@ impl Work {
             let response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
-                    uncommitted.extend((self.acks == ACKS_ALL).then(|| Uncommitted {
+                    let can_wait = self.acks == ACKS_ALL || (self.acks != 0 && partition.replica.is_some());
+                    uncommitted.extend(can_wait.then(|| Uncommitted {
                         place: (batch.topic, responses[batch.topic].partition_responses.len()),
                         partition,
                         end_offset: appended.last_offset + 1,
@@ -399,7 +400,7 @@ impl Unacknowledged {
     }
 }
 
-/// A batch that must reach all in-sync replicas.
+/// A batch that must reach all in-sync replicas. With acks=1, it must do so only while its leader hands over.
 struct Uncommitted {
     /// The indexes of the topic and the partition in the response.
     place: (usize, usize),
@@ -421,7 +422,7 @@ struct Outcome {
 
 impl Outcome {
     fn has_followers(&self) -> bool {
-        self.uncommitted.iter().any(|batch| batch.partition.replica.is_some())
+        self.acks == ACKS_ALL && self.uncommitted.iter().any(|batch| batch.partition.replica.is_some())
     }
 
     fn replicate(self, call: Call) -> Done {
@@ -450,7 +451,11 @@ impl Outcome {
 
     async fn await_followers(&mut self) {
         for Uncommitted { place, partition, end_offset, .. } in &self.uncommitted {
-            if let Err(error) = self.broker.partitions.served.committed(partition, *end_offset, self.deadline).await {
+            let stored = match partition.replica.as_ref().filter(|_| self.acks != ACKS_ALL) {
+                Some(replica) => replica.acknowledged(partition.leader_epoch, *end_offset, self.deadline).await,
+                None => self.broker.partitions.served.committed(partition, *end_offset, self.deadline).await,
+            };
+            if let Err(error) = stored {
                 partition.log.expect_late_retries();
                 self.response.responses[place.0].partition_responses[place.1].error_code = error.code();
             }

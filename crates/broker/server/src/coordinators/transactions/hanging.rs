@@ -117,7 +117,9 @@ async fn check(broker: &Broker) {
 }
 
 fn open_transactions(broker: &Broker) -> Vec<OpenTransaction> {
-    let led = broker.partitions.served.all().into_iter().filter(|partition| partition.leads);
+    // A broker with a hanging disk cannot apply the metadata, so another leader may have the marker.
+    let is_current = !broker.node.health.has_hanging_disk.get();
+    let led = broker.partitions.served.all().into_iter().filter(|partition| partition.leads && is_current);
     led.filter_map(|partition| OpenTransaction::of(&partition)).collect()
 }
 

@@ -1,5 +1,6 @@
 //! Connects the rules of a partition's replica with its log.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
@@ -7,7 +8,7 @@ use bytes::Bytes;
 use config::{BrokerConfig, TopicConfig};
 use host::threads::Mutex;
 use metadata::Image;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, Uuid};
 use replica::{
     AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState, Replica,
     Settings,
@@ -23,6 +24,7 @@ use super::proposals::Proposal;
 use super::truncations::Truncation;
 use super::{PartitionId, Shared};
 use crate::log_dirs::directories::OpenDirectory;
+use crate::node::internal_topics::is_internal;
 
 /// The metadata and the settings that determine the role of a replica.
 pub(crate) struct Role {
@@ -56,6 +58,7 @@ impl Role {
         let settings = Settings {
             min_insync_replicas: usize::try_from(topic.min_insync_replicas).unwrap_or(0),
             replica_lag_time_max_ms: i64::try_from(config.lag_time_max.as_millis()).unwrap_or(i64::MAX),
+            slow_ms: i64::try_from(config.slow_delay.as_millis()).unwrap_or(i64::MAX),
         };
         let is_listed = topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
@@ -129,7 +132,11 @@ impl LocalReplica {
         settings: Settings,
         high_watermark: i64,
     ) -> Arc<LocalReplica> {
-        let rules = Replica::new(shared.node_id, settings, high_watermark);
+        let mut rules = Replica::new(shared.node_id, settings, high_watermark);
+        if is_internal(&log.id().topic) {
+            // Coordinators wait for each of their records, but they watch the log and not this replica.
+            rules.commit_awaited(i64::MAX);
+        }
         Arc::new_cyclic(|this: &Weak<LocalReplica>| LocalReplica {
             id,
             location: ArcSwap::new(Location::new(Weak::clone(this), log, directory)),
@@ -264,6 +271,7 @@ impl LocalReplica {
                 Effect::AlterPartition { request, leader_epoch, partition_epoch, isr } => {
                     self.shared.proposals.put(self.id, Proposal { request, leader_epoch, partition_epoch, isr });
                 }
+                Effect::MoveLeader(wish) => self.shared.leader_moves.put(self.id, wish),
             }
         }
         work
@@ -300,10 +308,12 @@ impl LocalReplica {
         self.input(Replica::log_flushed);
     }
 
-    pub(super) fn tick(&self) {
+    /// `write_ms` has the mean duration of the writes since the last tick, for each log directory that has finished any.
+    pub(super) fn tick(&self, write_ms: &BTreeMap<Uuid, i64>) {
         self.input(|rules, now| {
             // The log calls no watcher when it discards appends after a disk error.
             rules.log_flushed(now);
+            write_ms.get(&self.location.load().directory.id).inspect(|write_ms| rules.disk_measured(now, **write_ms));
             rules.tick(now);
             if rules.low_watermark(now.log.start).is_ok_and(|low| low < Some(now.log.start)) {
                 // Retention calls no watcher, and the followers must learn the new log start offset.
@@ -347,8 +357,24 @@ impl LocalReplica {
         }
         let now = self.now(&state);
         state.fetcher.iter_mut().for_each(|fetcher| fetcher.answered(position, answer));
+        let kept_records = state.rules.keeps_records();
         state.rules.fetch_answered(now, position, answer);
+        if state.rules.keeps_records() && !kept_records {
+            tracing::error!(
+                partition = %self.log().id(), high_watermark = state.rules.high_watermark(),
+                "the leader lacks committed records, so this follower keeps its own and does not join. An eligible replica takes over. \
+                 If this lasts, start the brokers in the column Elr of `yeoul topics --describe`, and stop the leader's broker"
+            );
+        }
         self.execute(&mut state, records)
+    }
+
+    pub(super) fn moves_unsupported(&self) {
+        self.state.lock().rules.moves_unsupported();
+    }
+
+    pub(super) fn peers_needed(&self) -> usize {
+        self.state.lock().rules.peers_needed()
     }
 
     pub(super) fn take_new_log_start(&self) -> Option<Lsn> {
@@ -413,7 +439,21 @@ impl LocalReplica {
         end_offset: i64,
         deadline: Instant,
     ) -> Result<(), ErrorCode> {
+        self.state.lock().rules.commit_awaited(end_offset);
         self.wait_until(deadline, |rules| rules.is_committed(leader_epoch, end_offset)).await
+    }
+
+    /// Like [`committed`](LocalReplica::committed) for acks=1. It waits only during a handover.
+    pub(crate) async fn acknowledged(
+        &self,
+        leader_epoch: i32,
+        end_offset: i64,
+        deadline: Instant,
+    ) -> Result<(), ErrorCode> {
+        self.wait_until(deadline, |rules| {
+            rules.is_acknowledged(self.shared.clock.uptime_ms(), leader_epoch, end_offset)
+        })
+        .await
     }
 
     /// Waits until all live replicas have deleted the records below the leader's log start offset.

@@ -6,8 +6,9 @@
 //! | `fetcher` | a task for each leader, log directory and lane: fetches records, appends them, and waits for the flush |
 //! | `lanes` | separates the fetchers of in-sync replicas from those of replicas that catch up |
 //! | `fetch_plan` | the next request of a fetcher (pure) |
-//! | `truncations` | removes the records that the leader does not have |
+//! | `truncations` | removes the records that the leader does not have, and saves committed ones first |
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
+//! | `leader_moves` | a task that asks the controller for another leader, if this one lacks records, is unreachable or is slow |
 //! | `withdrawals` | a task that leaves the ISR while the disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
@@ -22,6 +23,7 @@
 mod fetch_plan;
 mod fetcher;
 mod lanes;
+mod leader_moves;
 mod local_replica;
 mod move_pace;
 mod proposals;
@@ -32,12 +34,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join3;
+use futures::future::{join3, join4};
 use host::Clock;
 use host::threads::{Mutex, RwLock};
 use metadata::{Image, Index};
 use protocol::Uuid;
-use replica::Quota;
+use replica::{LeaderMove, Quota};
 use storage::{LeadershipError, Log, LogDir};
 use tokio::task::JoinSet;
 
@@ -78,6 +80,7 @@ struct Shared {
     new_fetchers: Inbox<FetcherId, Arc<FetcherInbox>>,
     proposals: Inbox<PartitionId, Proposal>,
     withdrawals: Inbox<PartitionId, ()>,
+    leader_moves: Inbox<PartitionId, LeaderMove>,
 }
 
 impl Shared {
@@ -93,8 +96,8 @@ impl Shared {
 
 impl Replicas {
     pub(crate) fn new(node_id: i32, clock: Arc<dyn Clock>) -> Arc<Replicas> {
-        let (fetchers, new_fetchers, proposals, withdrawals) = Default::default();
-        let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals, withdrawals });
+        let (fetchers, new_fetchers, proposals, withdrawals, leader_moves) = Default::default();
+        let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals, withdrawals, leader_moves });
         Arc::new(Replicas {
             by_id: RwLock::default(),
             shared,
@@ -173,15 +176,16 @@ pub(crate) fn start(node: &Arc<Node>, replicas: &Arc<Replicas>, directories: &Ar
     let (node, replicas, directories) = (Arc::clone(node), Arc::clone(replicas), Arc::clone(directories));
     let mut stopping = node.stopping.clone();
     tokio::spawn(async move {
-        let requests = join3(
+        let requests = join4(
             start_fetchers(&node, &replicas),
             proposals::run(&node, &replicas),
             withdrawals::run(&node, &replicas),
+            leader_moves::run(&node, &replicas),
         );
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => {}
-            _ = join3(requests, tick(&node, &replicas), store_high_watermarks(&node, &replicas, &directories)) => {}
+            _ = join3(requests, tick(&node, &replicas, &directories), store_high_watermarks(&node, &replicas, &directories)) => {}
         }
         replicas.all().iter().for_each(|replica| replica.retire());
     });
@@ -197,11 +201,19 @@ async fn start_fetchers(node: &Arc<Node>, replicas: &Arc<Replicas>) {
     }
 }
 
-async fn tick(node: &Node, replicas: &Replicas) {
+async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
     let interval = (node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
+    let mut earlier = BTreeMap::new();
     loop {
         tokio::time::sleep(interval).await;
-        replicas.all().iter().for_each(|replica| replica.tick());
+        let mean_write_ms = |opened: &OpenDirectory| {
+            let times = opened.dir.write_times();
+            let (count, sum_ns) = earlier.insert(opened.id, (times.count(), times.sum))?;
+            let mean_ns = times.sum.saturating_sub(sum_ns).checked_div(times.count().saturating_sub(count))?;
+            Some((opened.id, (mean_ns / 1_000_000).cast_signed()))
+        };
+        let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
+        replicas.all().iter().for_each(|replica| replica.tick(&write_ms));
     }
 }
 

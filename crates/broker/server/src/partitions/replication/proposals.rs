@@ -71,7 +71,7 @@ fn request(node: &Node, proposals: &[(PartitionId, Proposal)]) -> AlterPartition
     AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics }
 }
 
-fn answers(response: AlterPartitionResponse) -> BTreeMap<PartitionId, Result<AlteredIsr, ErrorCode>> {
+pub(super) fn answers(response: AlterPartitionResponse) -> BTreeMap<PartitionId, Result<AlteredIsr, ErrorCode>> {
     let mut answers = BTreeMap::new();
     for topic in response.topics {
         for partition in topic.partitions {

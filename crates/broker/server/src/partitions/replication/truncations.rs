@@ -23,9 +23,46 @@ pub(super) struct Truncation {
 /// Truncations in the same log directory.
 pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 
-/// Repeats the truncations until they succeed or their leader epochs end.
-pub(super) async fn run(truncations: Truncations) {
+/// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
+pub(super) async fn run(mut truncations: Truncations) {
     truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
+    let mut has_warned = false;
+    while !truncations.is_empty() {
+        let is_saved =
+            move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, has_warned);
+        let Ok((saved, unsaved)) = quorum::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
+        else {
+            return;
+        };
+        (truncations, has_warned) = (unsaved, true);
+        truncate(saved).await;
+        tokio::time::sleep(RETRY * u32::from(!truncations.is_empty())).await;
+    }
+}
+
+/// Returns whether the truncation can begin. Blocks on disk I/O.
+fn save(replica: &LocalReplica, &Truncation { offset, leader_epoch, .. }: &Truncation, has_warned: bool) -> bool {
+    let log = replica.log();
+    if offset >= log.high_watermark() || !replica.is_in_epoch(leader_epoch) {
+        return true;
+    }
+    let (partition, saved) = (log.id(), replica.directory().dir.save_before_truncation(&log, offset));
+    match &saved {
+        Ok(Some(dir)) => tracing::error!(
+            %partition, from = log.log_end_offset(), to = offset, dir = %dir.display(),
+            "the follower truncates committed records, which the leader lacks after an unclean election or a restored backup. This \
+             directory keeps them for 7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
+        ),
+        Err(error) if !has_warned => {
+            tracing::error!(%partition, %error, "the follower stays out of sync until it can save the committed records that its leader lacks");
+        }
+        _ => {}
+    }
+    saved.is_ok()
+}
+
+/// Repeats the truncations until they succeed or their leader epochs end.
+async fn truncate(truncations: Truncations) {
     let mut has_warned = false;
     loop {
         let attempt = truncations.clone();
@@ -43,9 +80,7 @@ pub(super) async fn run(truncations: Truncations) {
 
 fn report(log: &Log, truncation: &Truncation) {
     let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
-    if to < log.high_watermark() {
-        tracing::warn!(%partition, from, to, "the follower truncates committed records, which an uncleanly elected leader does not have");
-    } else if to < from {
+    if to < from {
         tracing::info!(%partition, from, to, "the follower truncates records that the leader does not have");
     } else if truncation.restarts {
         tracing::info!(%partition, from, to, "the follower continues at the leader's log start offset");

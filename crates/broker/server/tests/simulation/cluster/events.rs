@@ -49,6 +49,8 @@ pub enum Event {
     DamagedDerivedFile,
     DamagedJournal,
     DamagedSegment,
+    HangingDisk,
+    RestoredSnapshot,
     ReadFromFollower,
 }
 

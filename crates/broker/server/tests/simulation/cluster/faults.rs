@@ -29,6 +29,7 @@ pub enum Fault {
     /// Each link from or to the node can be cut, independently of the opposite direction.
     CutLinks,
     SlowDisk,
+    HangingDisk,
     FullDisk,
     ClockSkew,
     FailingDisk(DiskFault),
@@ -37,12 +38,14 @@ pub enum Fault {
     DamagedJournal,
     /// A bit flips in a segment. The operator replaces the machine after a while.
     DamagedSegment,
+    /// All brokers stop, and one of them returns from a snapshot.
+    RestoredSnapshot,
     /// The replicas of the topic with unclean elections are down one after the other.
     AlternatingReplicas,
 }
 
 /// The faults with their relative frequencies.
-const FAULTS: [(Fault, usize); 20] = [
+const FAULTS: [(Fault, usize); 22] = [
     (Fault::Kill, 3),
     (Fault::PowerFailure, 3),
     (Fault::PowerFailureOfAll, 2),
@@ -54,6 +57,8 @@ const FAULTS: [(Fault, usize); 20] = [
     (Fault::Isolation, 4),
     (Fault::CutLinks, 4),
     (Fault::SlowDisk, 2),
+    (Fault::HangingDisk, 3),
+    (Fault::RestoredSnapshot, 3),
     (Fault::FullDisk, 2),
     (Fault::ClockSkew, 2),
     (Fault::FailingDisk(DiskFault::ShortWrite), 3),
@@ -111,6 +116,8 @@ impl Cluster<'_> {
             Fault::Isolation => self.layout.ids().for_each(|other| self.disconnect(id, other, until)),
             Fault::CutLinks => self.cut_random_links(id, until),
             Fault::SlowDisk => self.nodes[index].slow_down_disk(until),
+            Fault::HangingDisk => self.nodes[index].hang_disk(until),
+            Fault::RestoredSnapshot => self.restore_at_random(index),
             Fault::FullDisk => self.nodes[index].fill_disk(until),
             Fault::ClockSkew => {
                 // A broker rejects records that are more than an hour ahead of its clock.
@@ -216,7 +223,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn disconnect(&mut self, id: i32, other: i32, until: Duration) {
+    pub(super) fn disconnect(&mut self, id: i32, other: i32, until: Duration) {
         self.cut((id, other), until);
         self.cut((other, id), until);
     }

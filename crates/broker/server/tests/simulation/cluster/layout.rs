@@ -47,6 +47,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("controller.quorum.fetch.timeout.ms", "1200"),
     ("leader.imbalance.check.interval.seconds", "3"),
     ("replica.lag.time.max.ms", "1200"),
+    ("yeoul.replica.slow.ms", "100"),
     ("replica.fetch.backoff.ms", "200"),
     ("replica.high.watermark.checkpoint.interval.ms", "2000"),
     ("replica.socket.timeout.ms", "3000"),

@@ -1,6 +1,7 @@
 //! Three to five servers and their clients. Random faults hit the cluster. When they have ended, it must recover completely.
 
 mod administrator;
+mod bad_machines;
 mod batches;
 mod clients;
 mod connections;
@@ -19,6 +20,7 @@ mod outcomes;
 mod reassignments;
 mod regressions;
 mod share_group;
+mod snapshots;
 mod stored;
 mod tests;
 mod transactions;
@@ -79,6 +81,7 @@ struct Cluster<'a> {
     /// The longest turn of a process. A message can wait for one turn.
     turn_ms_max: u64,
     has_lost_disk: bool,
+    are_clients_paused: bool,
     /// Whether I/O errors have hit a broker that can run without one of its log directories.
     has_failed_directory: bool,
 }
@@ -110,6 +113,7 @@ impl<'a> Cluster<'a> {
             cuts,
             turn_ms_max,
             has_lost_disk: false,
+            are_clients_paused: false,
             has_failed_directory: false,
         }
     }
@@ -185,7 +189,9 @@ impl<'a> Cluster<'a> {
                 self.lose_power_briefly(index);
             }
         }
-        self.client_process.run_for(turn);
+        if !self.are_clients_paused {
+            self.client_process.run_for(turn);
+        }
         sleep(turn);
     }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use config::BrokerConfig;
-use host::sim::{DiskFault, DiskSpeed, SeededRandom, SimDisk};
+use host::sim::{DiskFault, DiskSpeed, Hold, SeededRandom, SimDisk};
 use host::threads::uptime;
 use host::{Clock, Host, Random};
 use net::SimulatedNetwork;
@@ -56,6 +56,9 @@ struct Status {
     may_fail: Cell<bool>,
     /// Whether a disk fault kept the start from opening a log directory.
     lacks_directory: Cell<bool>,
+    /// Blocks all writes. Only the process can wake its own threads, so it drops this itself, at the latest before it stops.
+    hang: Cell<Option<Hold>>,
+    hang_ended: Notify,
 }
 
 pub struct Node {
@@ -206,6 +209,19 @@ impl Node {
         self.disk_fault_until = Some(until);
     }
 
+    pub fn hang_disk(&mut self, until: Duration) {
+        if self.serves_or_is_retired() && !self.is_retired && !self.status.may_fail.get() {
+            let hold = self.status.hang.take().unwrap_or_else(|| self.disk.hold_writes(""));
+            self.status.hang.set(Some(hold));
+            self.disk_fault_until = Some(until);
+            self.events.add(Event::HangingDisk);
+        }
+    }
+
+    pub fn runs(&self) -> bool {
+        self.process.is_some()
+    }
+
     pub fn fill_disk(&mut self, until: Duration) {
         self.status.may_fail.set(true);
         self.disk.set_free_bytes(Some(self.random.below(2) * self.random.below(20_000)));
@@ -249,6 +265,7 @@ impl Node {
         self.disk.set_speed(random_disk_speed(&self.random));
         self.disk.set_free_bytes(None);
         self.disk.heal();
+        self.status.hang_ended.notify_one();
         (self.disk_fault_until, self.has_disk_errors) = (None, false);
     }
 
@@ -277,9 +294,18 @@ async fn serve(
         reason = server.failed() => Err(reason),
         () = status.terminate.notified() => Ok(()),
         never = check_logs(id, &server, events) => never,
+        never = end_hangs(status) => never,
     };
+    status.hang.take();
     status.is_serving.set(false);
     served.and(server.stop().await.map_err(|error| error.to_string()))
+}
+
+async fn end_hangs<T>(status: &Status) -> T {
+    loop {
+        status.hang_ended.notified().await;
+        status.hang.take();
+    }
 }
 
 /// Checks the aborted transactions of each log once, as soon as the log can answer. Never returns.

@@ -9,6 +9,8 @@
 
 /// The titles of the steps in which Yeoul decides differently, in the order of the history.
 pub const DIFFERENCES: &[&str] = &[
+    // The last unfenced broker stays. A running broker asks for the fence only while its disk hangs, and it can still serve reads.
+    "fenced on request",
     // A granted shutdown ends the session. With Apache Kafka, the next process waits for the session timeout.
     "a new incarnation directly after a shutdown",
     // An unchanged registration needs no record.

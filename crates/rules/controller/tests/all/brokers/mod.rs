@@ -1,5 +1,6 @@
 //! Tests the active controller with several brokers. `apache_kafka` covers the errors of each request.
 
+mod bad_machines;
 mod invariants;
 mod lifecycle;
 mod scenarios;

@@ -1,9 +1,9 @@
 //! A controller with one partition. It keeps eligible leader replicas (ELR), as KIP-966 describes.
 
 use protocol::ErrorCode;
-use replica::{AlteredIsr, Broker, PartitionState};
+use replica::{AlteredIsr, Broker, LeaderMove, MoveReason, PartitionState};
 
-use crate::cluster::message::AlterPartition;
+use crate::cluster::message::{AlterPartition, Receiver};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Controller {
@@ -96,6 +96,19 @@ impl Controller {
             self.lead(Some(id));
         }
         valid
+    }
+
+    /// Accepts more requests than the real controller, which limits their rate.
+    pub fn move_leader(&mut self, from: Receiver, wish: LeaderMove) {
+        let PartitionState { leader_epoch, partition_epoch, isr, elr, .. } = &self.partition;
+        let is_current = (wish.leader_epoch, wish.partition_epoch) == (*leader_epoch, *partition_epoch);
+        if is_current && self.is_live(from.broker_id) {
+            // No schedule loses records without telling the controller.
+            assert_eq!(wish.reason, MoveReason::Unreachable, "a follower accuses a complete leader");
+            if elr.contains(&from.broker_id) && isr.len() == 1 {
+                self.lead(Some(from.broker_id));
+            }
+        }
     }
 
     /// Whether only an unclean election can end this state.

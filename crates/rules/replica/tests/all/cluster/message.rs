@@ -1,7 +1,7 @@
 //! Requests and responses between the brokers and the controller.
 
 use protocol::ErrorCode;
-use replica::{AlteredIsr, EpochEnd, FetchPosition, FollowerFetch, IsrMember};
+use replica::{AlteredIsr, EpochEnd, FetchPosition, FollowerFetch, IsrMember, LeaderMove};
 
 use crate::cluster::log::Record;
 
@@ -10,6 +10,7 @@ pub enum Message {
     Fetch { leader: i32, fetch: FollowerFetch },
     Fetched { to: Receiver, position: FetchPosition, response: FetchResponse },
     AlterPartition(AlterPartition),
+    MoveLeader(Receiver, LeaderMove),
     IsrAltered { to: Receiver, request: u64, answer: Result<AlteredIsr, ErrorCode> },
 }
 

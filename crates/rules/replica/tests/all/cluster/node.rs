@@ -111,6 +111,7 @@ impl Node {
             }
             Effect::AppendFetched { .. } => self.log.append(records),
             Effect::Truncate { .. } | Effect::StartAgainAt { .. } => process.truncation = Some(effect),
+            Effect::MoveLeader(wish) => outside.messages.push(Message::MoveLeader(sender, wish)),
             Effect::RaiseLogStart { offset } => self.log.raise_start(offset),
             Effect::RaiseHighWatermark { offset } => {
                 let on_disk = offset <= self.log.offsets().flushed;
@@ -153,6 +154,7 @@ impl Node {
         let Some(process) = &mut self.process else { return };
         if process.replica.check_produce().is_ok() {
             let record = Record { epoch: self.log.leader_epoch, value };
+            process.replica.commit_awaited(self.log.end() + 1);
             process.waiting.push(Waiting { leader_epoch: record.epoch, offset: self.log.end(), record });
             self.log.append(&[record]);
         }

@@ -52,7 +52,7 @@ impl World {
         let min_insync_replicas = if fault == Some(Fault::IgnoredMinIsr) { 1 } else { min_insync_replicas };
         // The high watermark also waits for followers that caught up within the lag time. This would hide the fault in most schedules.
         let replica_lag_time_max_ms = if fault == Some(Fault::ProposalNotCounted) { -1 } else { LAG_TIME_MAX_MS };
-        let settings = Settings { min_insync_replicas, replica_lag_time_max_ms };
+        let settings = Settings { min_insync_replicas, replica_lag_time_max_ms, slow_ms: 500 };
         let mut nodes: Vec<Node> = (0..replicas).map(Node::new).collect();
         for node in &mut nodes {
             node.start(i64::from(node.id), settings, controller.partition.clone());
@@ -81,6 +81,7 @@ impl World {
             }
             Event::Deliver(at) | Event::Drop(at) => at >= self.messages.len(),
             Event::Duplicate(at) => !matches!(self.messages.get(at), Some(Message::AlterPartition(_))),
+            Event::Tick(broker) if self.controller.partition.elr.contains(&(broker as i32)) => false,
             Event::Produce(broker) | Event::DeleteRecords(broker) | Event::Tick(broker) => !self.nodes[broker].leads(),
             Event::Crash { broker, .. } => self.nodes[broker].process.is_none(),
             _ => false,
@@ -201,6 +202,7 @@ impl World {
             Message::AlterPartition(request) if self.now_ms - request.sent_ms < MESSAGE_LIFETIME_MS => {
                 self.alter_partition(&request);
             }
+            Message::MoveLeader(from, wish) => self.change_metadata(|controller| controller.move_leader(from, wish)),
             Message::IsrAltered { to, request, answer } if self.runs(to) => {
                 self.at(to.broker_id as usize, |node, outside| node.isr_answered(outside, request, answer));
             }

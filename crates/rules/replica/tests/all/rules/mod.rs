@@ -1,5 +1,6 @@
 //! Single rules, each with a leader or follower of a partition with three replicas.
 
+mod bad_machines;
 mod hostile;
 mod reassignments;
 mod reports;
@@ -10,7 +11,7 @@ use replica::{
     Replica, Settings,
 };
 
-const SETTINGS: Settings = Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 10_000 };
+const SETTINGS: Settings = Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 10_000, slow_ms: 500 };
 
 fn now(uptime_ms: i64, end: i64) -> Now {
     Now { uptime_ms, log: log(0, end, end) }

@@ -30,8 +30,9 @@ fn a_stored_high_watermark_moves_into_the_log() {
 
 /// KAFKA-7414: a follower stopped its broker if it was ahead of the leader.
 #[test]
-fn a_follower_ahead_of_its_leader_truncates_even_below_the_high_watermark() {
-    let mut follower = follower();
+fn an_ineligible_follower_ahead_of_its_leader_truncates_even_below_the_high_watermark() {
+    let mut follower = Replica::new(2, SETTINGS, 4);
+    follower.role_changed(now(0, 10), &partition(&[1, 3]));
     let first = position(&effects(&mut follower));
     follower.fetch_answered(now(1, 10), &first, FetchAnswer::OutOfRange { log_start: 0, log_end: 2 });
     assert_eq!(effects(&mut follower), [Effect::Truncate { offset: 2, leader_epoch: 5 }]);

@@ -62,6 +62,10 @@ impl Rules {
             broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, || call.holder())?;
         }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
+        let may_be_deposed = |rules: &replica::Replica| {
+            if rules.has_successor() { Err(ErrorCode::NotLeaderOrFollower) } else { in_sync }
+        };
+        let in_sync = if broker.node.health.is_isolated.get() { partition.check(may_be_deposed) } else { in_sync };
         // The log must also learn of a transaction's first batch that fails here, so that the second batch cannot overtake it.
         let state = BatchState::begin(broker, verification.as_ref(), partition, records);
         in_sync.and(state)

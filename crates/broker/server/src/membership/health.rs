@@ -1,0 +1,114 @@
+//! Takes a node out of the cluster's work while it runs but cannot work: a disk hangs, or the broker reaches no other node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::keys::broker::BROKER_SESSION_TIMEOUT_MS;
+use controller::DiskHealth;
+use futures::future::join;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{Membership, voters};
+use crate::log_dirs::directories::Directories;
+use crate::network::Bounds;
+use crate::node::Node;
+
+const INTERVAL: Duration = Duration::from_millis(500);
+/// The time in which the probes of the other controllers can show that they have ended.
+const EVIDENCE_WAIT: Duration = Duration::from_secs(1);
+
+/// Runs until it is canceled.
+pub(crate) async fn watch(node: Arc<Node>, membership: Arc<Membership>, directories: Arc<Directories>, bounds: Bounds) {
+    let session_ms = node.config().values().long(BROKER_SESSION_TIMEOUT_MS);
+    join(watch_disks(&node, &membership, &directories, &bounds, session_ms), watch_links(&node, &bounds, session_ms))
+        .await;
+}
+
+async fn watch_disks(
+    node: &Node,
+    membership: &Membership,
+    directories: &Arc<Directories>,
+    bounds: &Bounds,
+    session_ms: i64,
+) {
+    let (mut disks, mut probe, health) = (DiskHealth::new(session_ms), Probe::default(), &node.health);
+    loop {
+        sleep(INTERVAL).await;
+        let now_ms = node.host.clock.uptime_ms();
+        let mut longest_ms = if disks.hangs() { probe.pending_ms(now_ms, directories, membership) } else { 0 };
+        for opened in directories.opened() {
+            // A failed directory is offline, and its partitions have moved.
+            let stall = opened.dir.failure().map_or_else(|| opened.dir.watch_writes(), |_| Duration::ZERO);
+            let stall_ms = i64::try_from(stall.as_millis()).unwrap_or(i64::MAX);
+            longest_ms = longest_ms.max(stall_ms);
+            if opened.id == directories.metadata().id {
+                health.has_hanging_metadata.set(disks.is_hanging(stall_ms));
+            }
+        }
+        disks.observe(now_ms, longest_ms);
+        if health.has_hanging_metadata.get() {
+            node.quorum.resign();
+        }
+        if health.has_hanging_disk.set(disks.hangs()) {
+            report_disks(disks.hangs());
+            membership.directories_changed.notify_one();
+        }
+        bounds.refuse_clients(disks.hangs() && health.is_fenced.get());
+    }
+}
+
+fn report_disks(hangs: bool) {
+    match hangs {
+        true => tracing::error!(
+            "a disk has finished no write for broker.session.timeout.ms, so this node gives up its partitions, unless it is the last \
+             broker. It returns by itself when the disk works again. Check the disk and the kernel's log"
+        ),
+        false => tracing::info!("the disks work again, and this node returns to its partitions"),
+    }
+}
+
+/// A small durable write to each log directory.
+#[derive(Default)]
+struct Probe {
+    running: JoinSet<()>,
+    started_ms: i64,
+}
+
+impl Probe {
+    /// Returns for how long the last probe has been waiting. Starts the next one if it has ended.
+    fn pending_ms(&mut self, now_ms: i64, directories: &Arc<Directories>, membership: &Membership) -> i64 {
+        if self.running.is_empty() || self.running.try_join_next().is_some() {
+            let (directories, id) = (Arc::clone(directories), membership.incarnation.id);
+            // Any result shows that the disk answers. The directory handles errors when it writes records.
+            let write = move || directories.online().for_each(|opened| _ = opened.dir.store_incarnation(id));
+            self.running.spawn(async { _ = quorum::spawn_blocking(write).await });
+            self.started_ms = now_ms;
+        }
+        now_ms - self.started_ms
+    }
+}
+
+/// An isolated broker still accepts connections and serves reads, because it can be the last survivor.
+async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
+    let (clock, health) = (&node.host.clock, &node.health);
+    let is_silent = || health.contact_ms() > 0 && clock.uptime_ms() - health.contact_ms() >= session_ms;
+    let mut closed_ms = i64::MIN;
+    loop {
+        sleep(INTERVAL).await;
+        let has_peers = node.quorum.image().image.cluster.brokers().nth(1).is_some();
+        // Without a majority of the controllers, no partition gets another leader.
+        let may_be_replaced = async || timeout(EVIDENCE_WAIT, voters::majority_ended(node)).await.is_err();
+        let is_isolated = has_peers && is_silent() && may_be_replaced().await && is_silent();
+        if health.is_isolated.set(is_isolated) && is_isolated {
+            tracing::error!(
+                "neither a controller nor a follower has answered for broker.session.timeout.ms, so this broker rejects writes to \
+                 partitions that can have another leader. Check the network of this machine"
+            );
+        }
+        if is_isolated && closed_ms <= clock.uptime_ms() - session_ms {
+            closed_ms = clock.uptime_ms();
+            bounds.close_clients();
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Sends the replicas' requests for another leader to the controller. `controller::leader_move` describes the request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use client::Connection;
+use futures::future::join_all;
+use protocol::ErrorCode;
+use protocol::messages::AlterPartitionRequest;
+use protocol::messages::alter_partition_request::TopicData;
+use replica::{LeaderMove, MoveReason};
+
+use super::proposals::{PROPOSALS_MAX, answers};
+use super::{LocalReplica, PartitionId, Replicas, by_topic};
+use crate::node::Node;
+use crate::node::outgoing::Route;
+
+/// A broker that accepts no connection within this time counts as unreachable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The replicas repeat their requests, so a lost or rejected request needs no handling.
+pub(super) async fn run(node: &Node, replicas: &Replicas) {
+    let inbox = &replicas.shared.leader_moves;
+    loop {
+        inbox.filled().await;
+        let (silent, urgent): (Vec<_>, _) =
+            inbox.take().into_iter().partition(|(_, wish)| wish.reason == MoveReason::Unreachable);
+        send(node, replicas, &urgent).await;
+        send(node, replicas, &confirm_unreachable(node, replicas, silent).await).await;
+    }
+}
+
+async fn send(node: &Node, replicas: &Replicas, moves: &[(PartitionId, LeaderMove)]) {
+    for moves in moves.chunks(PROPOSALS_MAX) {
+        let partitions =
+            moves.iter().map(|&((topic_id, number), wish)| (topic_id, controller::leader_move(number, wish)));
+        let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
+        let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
+        let answers = node.ask_controller(&request).await.map(answers).unwrap_or_default();
+        for (id, wish) in moves {
+            match (replicas.get(*id), answers.get(id)) {
+                (Some(replica), Some(Ok(_))) => report(&replica, wish.reason),
+                (Some(replica), Some(Err(ErrorCode::InvalidRequest))) => replica.moves_unsupported(),
+                _ => {}
+            }
+        }
+    }
+}
+
+fn report(replica: &LocalReplica, reason: MoveReason) {
+    let message = match reason {
+        MoveReason::LacksRecords => {
+            "this replica takes over from a leader that has lost committed records. No record is lost"
+        }
+        MoveReason::Unreachable => {
+            "this replica takes over from a leader that accepts no connection. Check the network between the brokers"
+        }
+        MoveReason::Unfit => {
+            "this leader hands over, because its disk is much slower than those of its followers. Check the disk"
+        }
+    };
+    tracing::warn!(partition = %replica.log().id(), "{message}");
+}
+
+/// Keeps the moves whose leaders accept no connection, while enough other replicas do. A follower with a wrong certificate, a broken network
+/// or a slow disk must not take over.
+async fn confirm_unreachable(
+    node: &Node,
+    replicas: &Replicas,
+    mut moves: Vec<(PartitionId, LeaderMove)>,
+) -> Vec<(PartitionId, LeaderMove)> {
+    let committed = node.quorum.image();
+    let partition = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
+    let brokers = moves.iter().filter_map(|(id, _)| partition(*id)).flat_map(|known| known.replicas.iter().copied());
+    let brokers: BTreeSet<i32> = brokers.filter(|id| *id != node.id).collect();
+    let probes = join_all(brokers.into_iter().map(async |id| (id, accepts_connection(node, id).await)));
+    let answers = BTreeMap::from_iter(probes.await);
+    let answers = |id: &&i32| answers.get(id) == Some(&true);
+    moves.retain(|(id, _)| {
+        partition(*id).zip(replicas.get(*id)).is_some_and(|(known, replica)| {
+            !answers(&&known.leader) && known.replicas.iter().filter(answers).count() >= replica.peers_needed()
+        })
+    });
+    moves
+}
+
+async fn accepts_connection(node: &Node, broker_id: i32) -> bool {
+    let Some(address) = node.inter_broker_address(&node.quorum.image(), broker_id) else { return false };
+    let options = node.client_options(Route::InterBroker, format!("broker-{}-probe", node.id), PROBE_TIMEOUT);
+    Connection::open(&address.to_string(), options).await.is_ok()
+}

@@ -1,0 +1,76 @@
+//! A single machine works badly, and the other machines continue.
+
+use std::time::Duration;
+
+use host::sim::DiskSpeed;
+use host::threads::uptime;
+
+use super::layout::Layout;
+use super::{Cluster, simulate_faults};
+
+const SLOW: DiskSpeed = DiskSpeed { flush: Duration::from_millis(400), write_bytes_per_second: None };
+const QUICK: DiskSpeed = DiskSpeed { flush: Duration::from_millis(1), write_bytes_per_second: None };
+
+/// Prints the log if `RUST_LOG` is set.
+fn scenario(layout: Layout, faults: impl FnOnce(&mut Cluster<'_>)) {
+    let run = || drop(simulate_faults(1, layout, &[], faults));
+    if std::env::var_os("RUST_LOG").is_some() { crate::log::print_during(run) } else { run() }
+}
+
+impl Cluster<'_> {
+    /// Lets the cluster start with quick disks, and returns the index of the busy partition's leader.
+    fn warm_up(&mut self) -> usize {
+        self.nodes.iter().for_each(|node| node.disk.set_speed(QUICK));
+        self.wait_for_first_record();
+        self.run_for(Duration::from_secs(1));
+        self.busy_leader().expect("the partition has a leader")
+    }
+
+    fn await_other_leader(&mut self, former: usize, time_max: Duration) {
+        let deadline = uptime() + time_max;
+        self.run_until("another replica leads", |cluster| cluster.busy_leader().is_some_and(|leader| leader != former));
+        let end = self.clients.history.end_offset(0);
+        self.run_until("the partition takes writes", |cluster| cluster.clients.history.end_offset(0) > end);
+        assert!(uptime() <= deadline, "the writes resume {:?} too late", uptime() - deadline);
+    }
+}
+
+#[test]
+fn no_record_is_lost_if_the_last_leader_returns_from_a_snapshot() {
+    for starts in [[1, 2, 3], [1, 3, 2]] {
+        scenario(Layout::of(1..=1, 2..=4), |cluster| {
+            cluster.warm_up();
+            cluster.restore(1, &[3, 2, 1], &starts);
+        });
+    }
+}
+
+#[test]
+fn a_node_with_a_hanging_disk_gives_up_its_partitions_and_the_quorum() {
+    scenario(Layout::of(1..=3, 1..=3), |cluster| {
+        let leader = cluster.warm_up();
+        cluster.nodes[leader].hang_disk(Duration::MAX);
+        cluster.await_other_leader(leader, Duration::from_secs(8));
+        cluster.nodes[leader].repair_disk();
+    });
+}
+
+#[test]
+fn a_slow_leader_hands_over() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        let leader = cluster.warm_up();
+        cluster.nodes[leader].disk.set_speed(SLOW);
+        cluster.await_other_leader(leader, Duration::from_secs(15));
+        cluster.nodes[leader].repair_disk();
+    });
+}
+
+#[test]
+fn followers_replace_a_leader_that_only_the_controller_reaches() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        let (leader, time_max) = (cluster.warm_up(), Duration::from_secs(15));
+        let (id, until) = (cluster.nodes[leader].id, uptime() + time_max);
+        cluster.layout.brokers.clone().for_each(|other| cluster.disconnect(id, other, until));
+        cluster.await_other_leader(leader, time_max);
+    });
+}

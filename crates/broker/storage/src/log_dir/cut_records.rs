@@ -1,0 +1,129 @@
+//! Saves the committed records that a follower must truncate, because they can be the last copy.
+//!
+//! They go to [`.saved`](names::SAVED) files in a stray directory. The file `yeoul.cut` distinguishes it from other strays, which stay for
+//! ever. It contains the partition number, and the last time at which the replica was not in sync, in milliseconds since 1970.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use protocol::Uuid;
+
+use super::LogDir;
+use super::context::Context;
+use crate::files::{load_whole, names, partition_metadata, store_whole};
+use crate::log::Log;
+use crate::segment::Segment;
+use crate::{StorageError, TopicIdPartition};
+
+const NOTE: &str = "yeoul.cut";
+/// The saved records stay for this time after their replica is in sync again.
+const KEEP_MS: i64 = 7 * 24 * HOUR_MS;
+const HOUR_MS: i64 = 3_600_000;
+
+/// A stray directory with cut records.
+#[derive(Clone)]
+pub(super) struct CutRecords {
+    dir: PathBuf,
+    topic_id: Uuid,
+    partition: i32,
+    /// Up to an hour before the replica was last seen outside the ISR.
+    lagged_ms: i64,
+}
+
+impl LogDir {
+    /// Saves the batches of a follower from `offset` on, before it truncates them. Whole segments need no space, because they only get a
+    /// second name. Returns the stray directory, or `None` if there are no such batches. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A refusal or a disk error, also if a copy would take more than half of the free space. Nothing is saved then.
+    pub fn save_before_truncation(&self, log: &Log, offset: i64) -> Result<Option<PathBuf>, StorageError> {
+        if offset.max(log.log_start_offset()) >= log.log_end_offset() {
+            return Ok(None);
+        }
+        if log.recovery_point() < log.acknowledged_end() {
+            self.checkpoint()?;
+        }
+        let (TopicIdPartition { topic_id, partition, .. }, lagged_ms) =
+            (log.id().clone(), self.context.host.clock.now_ms());
+        let mut cut = CutRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms };
+        cut.dir = self.create_stray(log, |dir| {
+            let segments = log.segments_from(offset);
+            for (index, segment) in segments.iter().enumerate() {
+                // The truncation changes the file that contains its offset, and the last file has spare space at its end.
+                let is_final = segment.base_offset() > offset && index + 1 < segments.len();
+                let target = dir.join(names::of_offset(segment.base_offset().max(offset), names::SAVED));
+                if !is_final || self.context.host.disk.hard_link(&segment.path(names::LOG), &target).is_err() {
+                    self.copy_from(segment, offset, &target)?;
+                }
+            }
+            self.context.store_note(dir, &cut)
+        })?;
+        self.context.cut_records.lock().push(cut.clone());
+        Ok(Some(cut.dir))
+    }
+
+    fn copy_from(&self, segment: &Segment, offset: i64, target: &Path) -> Result<(), StorageError> {
+        let size = segment.size();
+        // A damaged header hides the position, so the copy starts at the beginning.
+        let start = segment.locate(offset, size).map_or(0, |located| located.map_or(size, |batch| batch.position));
+        if 2 * (size - start) > self.space()?.usable_bytes {
+            return Err(StorageError::io(target, io::ErrorKind::StorageFull.into()));
+        }
+        if start < size {
+            segment.copy_to(target, start..size)?;
+        }
+        Ok(())
+    }
+
+    /// Removes cut records 7 days after their replica has returned to the ISR. `lags` says whether the replica with a topic id and a
+    /// partition number is outside the ISR now. Can block on disk I/O. After an error, the next call tries again.
+    pub fn expire_cut_records(&self, lags: impl Fn(Uuid, i32) -> bool) {
+        let now_ms = self.context.host.clock.now_ms();
+        self.context.cut_records.lock().retain_mut(|cut| {
+            let age_ms = now_ms - cut.lagged_ms;
+            if !lags(cut.topic_id, cut.partition) {
+                return age_ms < KEEP_MS + HOUR_MS
+                    || !self.context.remove_cut(cut, "their replica has been in sync for 7 days");
+            }
+            if age_ms >= HOUR_MS {
+                cut.lagged_ms = now_ms;
+                let _ = self.context.store_note(&cut.dir, cut);
+            }
+            true
+        });
+    }
+
+    /// Returns the stray directories with cut records, or nothing while another thread changes them. Never blocks.
+    pub fn cut_record_dirs(&self) -> Vec<PathBuf> {
+        self.context.cut_records.try_lock().iter().flat_map(|all| all.iter().map(|cut| cut.dir.clone())).collect()
+    }
+}
+
+impl Context {
+    fn store_note(&self, dir: &Path, cut: &CutRecords) -> Result<(), StorageError> {
+        let text = format!("{} {}\n", cut.partition, cut.lagged_ms);
+        Ok(store_whole(&*self.host.disk, &dir.join(NOTE), text.as_bytes())?)
+    }
+
+    /// Reads the note of a stray directory. `None` if the directory has no valid note, so that it stays.
+    pub(super) fn load_cut_records(&self, dir: &Path) -> Option<CutRecords> {
+        let text = String::from_utf8(load_whole(&*self.host.disk, &dir.join(NOTE)).ok()??).ok()?;
+        let (partition, lagged_ms) = text.trim_end().split_once(' ')?;
+        let topic_id = partition_metadata::load(&*self.host.disk, &dir.join(partition_metadata::NAME)).ok()??;
+        let lagged_ms = lagged_ms.parse().ok().filter(|ms| *ms >= 0)?;
+        Some(CutRecords { dir: dir.to_owned(), topic_id, partition: partition.parse().ok()?, lagged_ms })
+    }
+
+    /// Removes the oldest cut records, because the disk is full. Returns whether there were any.
+    pub(super) fn give_up_cut_records(&self) -> bool {
+        let mut all = self.cut_records.lock();
+        let oldest = (0..all.len()).min_by_key(|index| all[*index].lagged_ms);
+        oldest.is_some_and(|index| self.remove_cut(&all.remove(index), "the disk is full"))
+    }
+
+    /// Returns whether the directory is gone. An operator may have moved it away.
+    fn remove_cut(&self, cut: &CutRecords, reason: &str) -> bool {
+        tracing::warn!(dir = %cut.dir.display(), "the broker deletes the saved records of a truncation, because {reason}");
+        self.host.disk.remove_dir_all(&cut.dir).is_ok() || !self.host.disk.exists(&cut.dir)
+    }
+}

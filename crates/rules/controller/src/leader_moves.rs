@@ -1,0 +1,97 @@
+//! MoveLeader: a replica asks for another leader. This is not part of Kafka's protocol.
+//!
+//! The request is an AlterPartition with an empty ISR, and with the [`MoveReason`] in place of the leader recovery state. So it needs no
+//! permission and no connection of its own. A controller of Apache Kafka answers INVALID_REQUEST, because the ISR lacks the leader.
+
+use std::collections::BTreeMap;
+
+use metadata::{Image, Partition};
+use protocol::messages::alter_partition_request::PartitionData as Proposal;
+use protocol::messages::alter_partition_response::PartitionData;
+use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use protocol::{ErrorCode, Uuid};
+use replica::{LeaderMove, MoveReason};
+
+use crate::alter_partition::{accepted, check_epochs, decide_each};
+use crate::partition_change::{Cause, NO_LEADER, TopicRules};
+use crate::{Context, Decision};
+
+/// A partition leaves an unreachable or unfit leader once in this time, so that leaders cannot move in circles.
+const MOVE_INTERVAL_MS: i64 = 600_000;
+/// After a move, the periodic election of the preferred leader skips the partition for this time.
+const PREFERRED_PAUSE_MS: i64 = 3_600_000;
+
+/// Returns the entry of AlterPartition that asks for another leader.
+pub fn leader_move(number: i32, LeaderMove { reason, leader_epoch, partition_epoch }: LeaderMove) -> Proposal {
+    let leader_recovery_state = reason as i8;
+    Proposal { partition_index: number, leader_epoch, partition_epoch, leader_recovery_state, ..Default::default() }
+}
+
+/// Whether a request is for [`ActiveController::move_leaders`](crate::ActiveController::move_leaders).
+pub fn moves_leaders(request: &AlterPartitionRequest) -> bool {
+    let mut proposals = request.topics.iter().flat_map(|topic| &topic.partitions);
+    proposals.next().is_some_and(|first| MoveReason::from_code(first.leader_recovery_state).is_some())
+}
+
+/// The uptimes at which partitions have left an unreachable or unfit leader, by topic id and partition number.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RecentMoves(BTreeMap<(Uuid, i32), i64>);
+
+impl RecentMoves {
+    pub(crate) fn decide(
+        &mut self,
+        context: &Context<'_>,
+        request: &AlterPartitionRequest,
+        now_ms: i64,
+    ) -> Decision<AlterPartitionResponse> {
+        self.0.retain(|_, at_ms| now_ms - *at_ms < PREFERRED_PAUSE_MS);
+        decide_each(context, request, |rules, old, proposal| {
+            let reason = MoveReason::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
+            let (key, is_limited) = ((rules.topic.id, proposal.partition_index), reason != MoveReason::LacksRecords);
+            if is_limited && self.0.get(&key).is_some_and(|at_ms| now_ms - at_ms < MOVE_INTERVAL_MS) {
+                return Err(ErrorCode::ThrottlingQuotaExceeded);
+            }
+            let decision = move_leader(rules, old, request.broker_id, reason, proposal)?;
+            self.0.extend(is_limited.then_some((key, now_ms)));
+            Ok(decision)
+        })
+    }
+
+    /// Whether the periodic election must leave a partition alone, because it could return to the same bad leader.
+    pub(crate) fn pauses_preferred(&self, topic_id: Uuid, number: i32, now_ms: i64) -> bool {
+        self.0.get(&(topic_id, number)).is_some_and(|at_ms| now_ms - at_ms < PREFERRED_PAUSE_MS)
+    }
+}
+
+fn move_leader(
+    rules: &TopicRules<'_>,
+    old: &Partition,
+    sender: i32,
+    reason: MoveReason,
+    proposal: &Proposal,
+) -> Result<Decision<PartitionData>, ErrorCode> {
+    check_epochs(old, proposal)?;
+    let leader = successor(rules, old, sender, reason).ok_or(ErrorCode::EligibleLeadersNotAvailable)?;
+    let change = rules.change(proposal.partition_index, old, Cause::Move(reason, leader));
+    let change = change.ok_or(ErrorCode::UnknownServerError)?;
+    let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
+    Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
+}
+
+fn successor(rules: &TopicRules<'_>, old: &Partition, sender: i32, reason: MoveReason) -> Option<i32> {
+    let mut others = online_followers(rules.image, old);
+    match reason {
+        _ if old.leader == NO_LEADER => None,
+        MoveReason::LacksRecords => others.find(|id| *id == sender && old.has_committed_records(sender)),
+        MoveReason::Unreachable => {
+            let can_commit = others.clone().count() >= rules.min_insync_replicas().min(old.replicas.len());
+            others.find(|id| *id == sender && old.elr.contains(id) && old.isr.len() == 1 && can_commit)
+        }
+        MoveReason::Unfit => others.find(|id| old.leader == sender && old.isr.contains(id)),
+    }
+}
+
+fn online_followers<'a>(image: &'a Image, partition: &'a Partition) -> impl Iterator<Item = i32> + Clone + 'a {
+    let is_online = move |id: &i32| *id != partition.leader && image.cluster.is_replica_online(partition, *id);
+    partition.replicas.iter().copied().filter(is_online)
+}

@@ -1,0 +1,32 @@
+//! A leader gives its partition to another in-sync replica, and loses no record that it has acknowledged alone.
+
+use crate::isr::REQUEST_LIFETIME_MS;
+
+/// The time in which the followers must catch up, and the controller must agree.
+const ATTEMPT_MS: i64 = 10_000;
+/// A leader stays for this time after a failed attempt.
+const PAUSE_MS: i64 = 600_000;
+
+/// An attempt to hand over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Handover {
+    /// The end of the records that the leader may have acknowledged without its followers.
+    pub(crate) end_offset: i64,
+    pub(crate) started_ms: i64,
+}
+
+impl Handover {
+    /// Whether the leader asks the controller now.
+    pub(crate) fn is_due(&self, now_ms: i64, high_watermark: i64) -> bool {
+        high_watermark >= self.end_offset && now_ms - self.started_ms < ATTEMPT_MS
+    }
+
+    /// Whether a request can still move the leadership. Until then, `acks=1` waits for the followers too.
+    pub(crate) fn can_succeed(&self, now_ms: i64) -> bool {
+        now_ms - self.started_ms < ATTEMPT_MS + REQUEST_LIFETIME_MS
+    }
+
+    pub(crate) fn can_repeat(&self, now_ms: i64) -> bool {
+        now_ms - self.started_ms >= PAUSE_MS
+    }
+}
