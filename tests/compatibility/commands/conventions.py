@@ -13,7 +13,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.harness.broker import CLUSTER_ID, KAFKA_VERSION, REPOSITORY, yeoul_binary
+from tests.harness.broker import CLUSTER_ID, KAFKA_VERSION, REPOSITORY, Broker, yeoul_binary
 from tests.harness.checks import check, wait_until
 
 PAGE = REPOSITORY / "docs" / "commands.md"
@@ -174,6 +174,7 @@ CALLS = {
     "storage version-mapping": [""],
     "storage feature-dependencies": ["--feature transaction.version=2 --feature eligible.leader.replicas.version=1"],
     "storage recover": ["--log-dir {home}/recovered"],
+    "storage recover-quorum": ["--config {home}/survivor/server.properties"],
     "topics": [f"{BROKER} --list", f"{BROKER} --describe", f"{BROKER} --describe --topics-with-overrides", f"{BROKER} --list --topic none"],
     "configs": [f"{BROKER} --describe --topic {TOPIC}", f"{BROKER} --describe --broker-defaults"],
     "console-consumer": [f"{BROKER} --topic {TOPIC} --from-beginning --max-messages 1"],
@@ -308,7 +309,7 @@ def exits(commands):
 
 
 def prepare(commands):
-    """Creates a formatted directory, a topic with a record, groups with and without members, and a client metrics subscription."""
+    """Creates a formatted directory, a stopped node, a topic with a record, groups with and without members, and a client metrics subscription."""
     commands.create(TOPIC, 1)
     commands.produce(TOPIC, ["h:v\tkey\tvalue"], "--reader-property", "parse.key=true", "--reader-property", "parse.headers=true")
     for words in (["configs", "--alter", "--topic", TOPIC, "--add-config", "retention.ms=90000000"],
@@ -317,6 +318,7 @@ def prepare(commands):
         done = run(words[0], "--bootstrap-server", commands.broker.bootstrap, *words[1:])
         check(done.returncode == 0, f"{words} exited with {done.returncode}: {done.stderr}")
     commands.consume(TOPIC, 1, "--group", f"{GROUP}-gone")
+    Broker(commands.broker.home / "survivor", "yeoul").start().stop()
     properties = commands.broker.home / "recovered.properties"
     lines = {**commands.broker.properties(), "log.dirs": str(commands.broker.home / "recovered")}
     properties.write_text("".join(f"{key}={value}\n" for key, value in lines.items()))

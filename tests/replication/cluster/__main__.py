@@ -14,8 +14,8 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.replica_logs import check_equal_logs
 from tests.harness.suite import NIGHTLY, Suite
 from tests.replication.cluster import (
-    admin, consumer_groups, elections, failover, lagging, mixed, nearest, outages, reassignments, rebalancing, replication, reports, transactions,
-    voters)
+    admin, consumer_groups, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing, replication, reports,
+    transactions, voters)
 
 KAFKA, TESTED = "apache-kafka", default_kind()
 # The scenarios of Yeoul mostly wait, but JVMs need the CPU.
@@ -47,6 +47,11 @@ LAYOUTS = {
 }
 LONG_LAYOUTS = {
     "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
+    "lost quorum, static": Layout([lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, kinds=["yeoul"] * 3),
+    "lost quorum, dynamic": Layout([lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3, voters.format_dynamic),
+    "lost quorum, outdated": Layout([lost_quorum.outdated_survivor], [COMBINED] * 3, kinds=["yeoul"] * 3),
+    "lost quorum, only brokers": Layout([lost_quorum.broker_survives], [CONTROLLER, BROKER, BROKER], kinds=["yeoul"] * 3),
+    "lost quorum, split": Layout([lost_quorum.second_quorum], [COMBINED], kinds=["yeoul"]),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
 }
 LONG_LAYOUTS |= {

@@ -93,12 +93,13 @@ class Yeoul(Node):
 
     KIND = "yeoul"
 
-    def start(self):
+    def start(self, *flags):
         """Starts the node, and waits until it has loaded its log."""
         self.format()
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [built_example("quorum_node"), self.write_properties()], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+                [built_example("quorum_node"), self.write_properties(), *flags], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log,
+                text=True)
         self.status()
 
     def stop(self):

@@ -86,7 +86,7 @@ class Voters:
     def yeoul_leads(self):
         """Yeoul starts the cluster, Apache Kafka fetches its snapshot, and kafka-metadata-quorum describes the quorum"""
         for node in self.yeouls:
-            node.start()
+            node.start("--allow-missing-voters")
         self.kafka.format()
         self.change()
         self.settle()

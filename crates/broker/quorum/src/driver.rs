@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kraft::{Destination, Effect, ElectionState, Input, Machine, Token, VoterSet};
+use kraft::{Destination, Effect, ElectionState, Input, Machine, Token, Violation, VoterSet};
 use metadata::Loader;
 use protocol::messages::MetadataRecord;
 use tokio::sync::mpsc::{Receiver, UnboundedReceiver};
@@ -88,6 +88,7 @@ impl Driver {
         let uptime_ms = host.clock.uptime_ms().unsigned_abs();
         let peers = Peers::new(network, settings, machine_settings.node.listeners.clone());
         let machine = Machine::new(machine_settings, loaded.log, uptime_ms, host.random.next_u64());
+        shared.voter_status.send_replace(VoterStatus::of(&machine));
         Driver {
             peers,
             voters: machine.voters().clone(),
@@ -205,7 +206,7 @@ impl Driver {
     }
 
     fn is_only_voter(&self) -> bool {
-        self.machine.is_voter() && self.machine.voters().len() == 1
+        self.machine.is_only_voter()
     }
 
     fn input(&mut self, input: Input) {
@@ -249,6 +250,10 @@ impl Driver {
             Effect::RaiseHighWatermark(offset) => self.commit(offset).await?,
             Effect::WriteSnapshot(_) => self.collect_snapshot_part(),
             Effect::InstallSnapshot(id) => self.install_snapshot(id).await?,
+            Effect::Report(Violation::CommittedRecordsLost { offset, high_watermark }) => {
+                let (dir, leader_id) = (self.shared.log.dir().to_owned(), self.leader_id().unwrap_or(-1));
+                return Err(QuorumError::Contradicted { dir, leader_id, offset, high_watermark });
+            }
             Effect::Report(violation) => {
                 tracing::error!(?violation, "another node violates the protocol of the quorum")
             }
@@ -259,7 +264,7 @@ impl Driver {
     /// Writes `quorum-state`. The only voter does not wait for it, because its first batch of the epoch contains the epoch.
     async fn persist(&mut self, state: ElectionState) -> Result<(), QuorumError> {
         let file = election::to_file(state, self.shared.settings.node_id, &self.machine);
-        let stored = election::store(self.shared.clone(), file);
+        let stored = election::store(self.shared.clone(), file, state.is_blank);
         if !self.is_only_voter() {
             return self.handle(Event::StatePersisted(stored.await));
         }
@@ -280,12 +285,17 @@ impl Driver {
     }
 
     fn publish_voters(&mut self) {
-        if self.voters == *self.machine.voters() {
-            return;
+        let status = VoterStatus::of(&self.machine);
+        if self.shared.voter_status.get() != status {
+            let was_blank = self.shared.voter_status.send_replace(status) == VoterStatus::Blank;
+            if was_blank && !self.machine.is_leader() && self.machine.log_end().offset > 0 {
+                tracing::info!("this controller started with an empty metadata log, and has now copied the log");
+            }
         }
-        self.voters = self.machine.voters().clone();
-        self.shared.voter_status.send_replace(VoterStatus::of(&self.shared.settings, Some(&self.voters)));
-        tracing::info!(voters = describe_voters(&self.voters), "the voters of the metadata quorum have changed");
+        if self.voters != *self.machine.voters() {
+            self.voters = self.machine.voters().clone();
+            tracing::info!(voters = describe_voters(&self.voters), "the voters of the metadata quorum have changed");
+        }
     }
 
     fn publish_leadership(&self) {

@@ -1,4 +1,4 @@
-//! `quorum-state`: the part of the election that must survive a restart.
+//! `quorum-state`: the part of the election that must survive a restart. A marker file next to it shows that the node is blank.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,14 +6,28 @@ use std::sync::Arc;
 use host::Disk;
 use kraft::{ElectionState, Machine, ReplicaKey};
 use protocol::Uuid;
-use storage::files::FileError;
+use storage::files::{FileError, load_whole, remove_if_there, store_whole};
 use storage::files::quorum_state::{self, QuorumState, StateVersion};
 
 use crate::QuorumError;
 use crate::shared::Shared;
 
-/// Reads the file from the directory of the log, if it exists.
+/// The name of the marker. Apache Kafka ignores the file.
+const BLANK: &str = "yeoul.blank";
+const BLANK_TEXT: &str = "This controller does not vote until it has copied the metadata log. Do not delete this file.\n";
+
+/// Whether the directory of the log has the marker.
+pub(crate) fn is_blank(disk: &dyn Disk, dir: &Path) -> Result<bool, QuorumError> {
+    Ok(load_whole(disk, &dir.join(BLANK))?.is_some())
+}
+
+/// Reads the files from the directory of the log, if any exists.
 pub(crate) fn load(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<ElectionState>, QuorumError> {
+    let state = load_file(disk, dir, is_only_voter)?;
+    Ok(if is_blank(disk, dir)? { Some(ElectionState { is_blank: true, ..state.unwrap_or_default() }) } else { state })
+}
+
+fn load_file(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<ElectionState>, QuorumError> {
     match quorum_state::load(disk, &dir.join(quorum_state::NAME)) {
         // The only voter never votes for another node, and the log contains the epochs. Any other voter could vote twice.
         Err(error @ FileError::Malformed { .. }) if is_only_voter => {
@@ -31,6 +45,7 @@ fn from_file(state: &QuorumState) -> ElectionState {
         epoch: state.leader_epoch,
         leader_id: known(state.leader_id),
         voted: known(state.voted_id).map(voted),
+        is_blank: false,
     }
 }
 
@@ -50,14 +65,25 @@ pub(crate) fn to_file(state: ElectionState, node_id: i32, machine: &Machine) -> 
     }
 }
 
-/// Writes the file. While the disk is full, repeats this until the quorum stops.
-pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState) -> Result<(), QuorumError> {
-    let path = shared.log.dir().join(quorum_state::NAME);
+/// Writes the files. While the disk is full, repeats this until the quorum stops.
+pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState, is_blank: bool) -> Result<(), QuorumError> {
     let store = move |shared: &Shared| {
-        quorum_state::store(&*shared.host.disk, &path, &state)?;
+        write(&*shared.host.disk, shared.log.dir(), &state, is_blank)?;
         shared.flush_directory_entry()
     };
     shared.write_when_possible(store).await
+}
+
+/// The marker exists from before the first state of a blank node until after its last.
+pub(crate) fn write(disk: &dyn Disk, dir: &Path, state: &QuorumState, is_blank: bool) -> Result<(), QuorumError> {
+    if is_blank {
+        store_whole(disk, &dir.join(BLANK), BLANK_TEXT.as_bytes())?;
+    }
+    quorum_state::store(disk, &dir.join(quorum_state::NAME), state)?;
+    if !is_blank && self::is_blank(disk, dir)? {
+        remove_if_there(disk, &dir.join(BLANK))?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -75,8 +101,8 @@ mod tests {
             version: StateVersion::InLog,
         };
         let voted = Some(ReplicaKey { id: 3, directory_id });
-        assert_eq!(from_file(&file), ElectionState { epoch: 5, leader_id: Some(2), voted });
+        assert_eq!(from_file(&file), ElectionState { epoch: 5, leader_id: Some(2), voted, is_blank: false });
         let unknown = QuorumState { leader_id: -1, voted_id: -1, ..file };
-        assert_eq!(from_file(&unknown), ElectionState { epoch: 5, leader_id: None, voted: None });
+        assert_eq!(from_file(&unknown), ElectionState { epoch: 5, ..ElectionState::default() });
     }
 }

@@ -55,6 +55,24 @@ pub enum QuorumError {
         /// The end offset of the snapshot, exclusive; 0 if there is none.
         snapshot: i64,
     },
+    /// The leader lacks records that this node knows as committed. The log is unchanged.
+    #[error(
+        "the metadata log {} has committed records up to offset {high_watermark}, but the log of the active controller, node \
+         {leader_id}, ends or differs at offset {offset}. This node stops, and keeps its files. If node {leader_id} was formatted \
+         again or restored from a backup, stop that node, and start this node again. If node {leader_id} has the metadata that you \
+         want, as after `yeoul storage recover-quorum`, start this node with --replace",
+        dir.display()
+    )]
+    Contradicted {
+        /// The directory of the log.
+        dir: PathBuf,
+        /// The node id of the leader.
+        leader_id: i32,
+        /// The first offset at which the logs differ.
+        offset: i64,
+        /// The records of this node below this offset are committed.
+        high_watermark: i64,
+    },
     /// The voters do not allow this node to start, or cannot move to the log.
     #[error("{0}")]
     Voters(String),
@@ -87,6 +105,15 @@ pub enum QuorumError {
 }
 
 impl QuorumError {
+    /// Whether the disk works, but the node cannot use its metadata log. A new copy from the leader helps.
+    pub fn needs_new_log(&self) -> bool {
+        match self {
+            QuorumError::Storage(error) => is_damage(error),
+            QuorumError::File(error) => matches!(**error, FileError::Malformed { .. }),
+            error => matches!(error, QuorumError::Damaged { .. } | QuorumError::Gap { .. } | QuorumError::Contradicted { .. }),
+        }
+    }
+
     pub(crate) fn failed(reason: impl std::fmt::Display) -> QuorumError {
         QuorumError::Failed(reason.to_string().into())
     }
@@ -94,7 +121,7 @@ impl QuorumError {
     /// Converts an error that ends the quorum to [`Failed`](QuorumError::Failed), unless another disk would not help.
     pub(crate) fn into_failure(self) -> QuorumError {
         match self {
-            QuorumError::Failed(_) | QuorumError::UnsupportedLevel { .. } => self,
+            QuorumError::Failed(_) | QuorumError::UnsupportedLevel { .. } | QuorumError::Contradicted { .. } => self,
             // Their advice would repeat that of `Failed`.
             QuorumError::Storage(error) => QuorumError::failed(error),
             QuorumError::File(error) => QuorumError::failed(error),
@@ -106,17 +133,23 @@ impl QuorumError {
 const REPLACE_DISK: &str = "; free space or repair the disk, then restart the node. If a node of a cluster needs a new disk, \
      do not format it: start the node with --replace";
 
-/// A voter with an older or an empty log could elect a leader that lacks committed metadata. `--replace` copies the log before it votes.
-const REPLACE_NODE: &str = ". If other controllers run, move the whole log directory aside, and start this node with --replace. \
-     Do not format it or restore a backup, because both can lose acknowledged records. \
+/// A voter with an older log could elect a leader that lacks committed metadata. With `--replace`, it copies the log before it votes.
+const REPLACE_NODE: &str = ". If a majority of the controllers runs, start this node with --replace: it copies the metadata log \
+     again, and keeps its partitions. Do not format it or restore a backup, because both can lose acknowledged records. \
      If this node is the only controller, keep all files, and read \"A damaged metadata log\" in docs/controllers.md";
+
+fn is_damage(error: &StorageError) -> bool {
+    match error {
+        StorageError::File(error) => matches!(**error, FileError::Malformed { .. }),
+        error => matches!(error, StorageError::Segment(_) | StorageError::Unopened { .. }) && !error.is_disk_full(),
+    }
+}
 
 fn advice_for_log(error: &StorageError) -> &'static str {
     match error {
-        StorageError::Io { .. } | StorageError::Failing(_) => REPLACE_DISK,
+        error if is_damage(error) => REPLACE_NODE,
+        StorageError::Io { .. } | StorageError::Failing(_) | StorageError::File(_) => REPLACE_DISK,
         error if error.is_disk_full() => REPLACE_DISK,
-        StorageError::File(error) => advice_for_file(error),
-        StorageError::Segment(_) | StorageError::Unopened { .. } => REPLACE_NODE,
         _ => "",
     }
 }

@@ -28,7 +28,7 @@
 //! | raise the high watermark | apply the records to the metadata (`applied`), publish the new image, and answer the callers |
 //! | send a request | translate it (`wire`), find the address (`network`), and send it in the newest common version (`peers`) |
 //! | respond | add batches or a part of a snapshot, and wake the caller (`requests`) |
-//! | truncate | remove uncommitted records. They were never applied |
+//! | truncate | remove uncommitted records. They were never applied. If the leader lacks committed records, the task ends instead |
 //! | install a snapshot | verify it, store it, empty the log, and pass the new image to the listener (`snapshots`) |
 //!
 //! A change passes through these steps:
@@ -50,6 +50,7 @@
 //! Then all changes fail with [`QuorumError::Failed`], and readers continue to see the committed metadata. The node must be restarted.
 //!
 //! [`format`](format()) formats log directories as `kafka-storage format` does, and [`load_directories`] verifies them at startup.
+//! [`Survivor`] rebuilds a quorum that has lost its majority for good.
 
 #![warn(clippy::missing_errors_doc)]
 
@@ -70,6 +71,7 @@ mod log_writer;
 mod network;
 mod peers;
 mod quorum;
+mod recovery;
 mod requests;
 mod settings;
 mod shared;
@@ -90,6 +92,7 @@ pub use format::{
 pub use history::PastBatch;
 pub use listener::{CommittedImage, MetadataListener};
 pub use network::{Address, QuorumNetwork};
+pub use recovery::Survivor;
 pub use requests::RequestContext;
 pub use settings::QuorumSettings;
 pub use voters::VoterStatus;

@@ -47,7 +47,10 @@ pub(crate) fn load(
     let (disk, dir) = (&*host.disk, log.dir());
     let found = find_snapshot(disk, dir)?;
     let voters = found.content.voters.as_ref().map(voter_set);
-    if !is_only_voter(settings, voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
+    // A blank node has only a part of the log, in which it may be the only voter.
+    let is_blank = election::is_blank(disk, dir)?;
+    let is_only_voter = |voters: Option<&VoterSet>| !is_blank && is_only_voter(settings, voters);
+    if !is_only_voter(voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
         log_writer::restart(log, found.id.offset, found.id.epoch)?;
     }
     let (start, end, snapshot) = (log.log_start_offset(), log.log_end_offset(), found.id.offset);
@@ -58,6 +61,7 @@ pub(crate) fn load(
         election: None,
         start_offset: start,
         end_offset: end,
+        stored_high_watermark: log.known_high_watermark(),
         epochs: epochs_before(log, snapshot),
         snapshots: found.ids.iter().copied().filter(|id| id.offset >= start).collect(),
         voters: voters.into_iter().map(|voters| (snapshot - 1, voters)).collect(),
@@ -66,7 +70,7 @@ pub(crate) fn load(
     // The voters are known only at the end of the log. Applying the records on the way saves the only voter a second pass.
     let mut whole = in_snapshot.clone();
     let size = whole.read(log, end, |batch| note_batch(&mut shape, batch))?;
-    let is_only_voter = is_only_voter(settings, shape.voters.last().map(|(_, voters)| voters));
+    let is_only_voter = is_only_voter(shape.voters.last().map(|(_, voters)| voters));
     let (applied, bytes_since_snapshot) = if is_only_voter { (whole, size) } else { (in_snapshot, 0) };
     shape.election = election::load(disk, dir, is_only_voter)?;
     for path in &found.unreadable {

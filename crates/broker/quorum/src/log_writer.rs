@@ -34,8 +34,9 @@ impl Write {
             let epoch = headers_below(&self.bytes, offset).last().map_or(0, |last| last.partition_leader_epoch);
             return Ok((position, OffsetAndEpoch { epoch, offset }));
         }
-        // The first batch of an epoch starts it. This changes nothing for later ones.
-        log.become_leader(self.epoch)?;
+        // The first batch of an epoch starts it. This changes nothing for later ones. The stored high watermark must stay below
+        // uncommitted records.
+        log.lead_followers(self.epoch)?;
         let appended =
             log.append(self.bytes.clone(), AppendInfo { leader_epoch: self.epoch, now_ms, origin: Origin::Raft })?;
         Ok((appended.position, OffsetAndEpoch { epoch: self.epoch, offset: appended.last_offset + 1 }))

@@ -48,6 +48,8 @@ pub struct OtherVoters {
     pub nodes: Vec<(Option<i32>, Address)>,
     /// This node can work with the quorum only while at most this many of them fail.
     pub failures_max: usize,
+    /// Whether this node is a voter with an empty log, which only all voters together can elect.
+    pub are_all_needed: bool,
 }
 
 /// A change that is committed and applied on this node.
@@ -80,7 +82,7 @@ async fn open(
         let loaded = load::load(&host, &log_dir, &log, &settings)?;
         let has_voters = loaded.log.voters.iter().any(|(offset, _)| *offset < loaded.applied.end_offset);
         let shared = Shared {
-            voter_status: watch::channel(VoterStatus::of(&settings, loaded.voters())).0,
+            voter_status: watch::channel(VoterStatus::Observer).0,
             host,
             log_dir,
             log,
@@ -215,16 +217,17 @@ impl Quorum {
     /// Only if the quorum has [ended](Quorum::ended).
     pub async fn other_voters(&self) -> Result<OtherVoters, QuorumError> {
         let Shared { network, settings, .. } = &*self.shared;
-        let voters = self.inspect(|machine| machine.voters().clone()).await?;
+        let inspected = self.inspect(|machine| (machine.voters().clone(), machine.is_voter() && machine.needs_all_voters()));
+        let (voters, are_all_needed) = inspected.await?;
         if voters.is_empty() {
             let nodes: Vec<_> = network.bootstrap_servers.iter().map(|address| (None, address.clone())).collect();
-            return Ok(OtherVoters { failures_max: nodes.len().saturating_sub(1), nodes });
+            return Ok(OtherVoters { failures_max: nodes.len().saturating_sub(1), nodes, are_all_needed });
         }
         let nodes = voters.iter().filter(|voter| voter.key.id != settings.node_id).filter_map(|voter| {
             let listener = voter.listeners.iter().find(|listener| listener.name == network.listener_name)?;
             Some((Some(voter.key.id), Address { host: listener.host.clone(), port: listener.port }))
         });
-        Ok(OtherVoters { nodes: nodes.collect(), failures_max: (voters.len() - 1) / 2 })
+        Ok(OtherVoters { nodes: nodes.collect(), failures_max: (voters.len() - 1) / 2, are_all_needed })
     }
 
     /// The committed metadata.

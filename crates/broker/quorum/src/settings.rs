@@ -17,6 +17,8 @@ pub struct QuorumSettings {
     pub voters: Vec<Voter>,
     /// `controller.quorum.auto.join.enable`: a controller that is an observer adds itself to the voters.
     pub auto_join: bool,
+    /// `--allow-missing-voters`: a majority suffices for the first election of a cluster.
+    pub allows_missing_voters: bool,
     /// The settings of the log, such as `metadata.log.segment.bytes`.
     pub log_config: LogConfig,
     /// `metadata.log.max.record.bytes.between.snapshots`: bytes of new records after which a snapshot is written.
@@ -51,6 +53,7 @@ impl QuorumSettings {
             directory_id,
             voters,
             auto_join: false,
+            allows_missing_voters: false,
             // The log is deleted with its snapshots instead.
             log_config: LogConfig { retention: RetentionRules::KEEP, ..LogConfig::default() },
             snapshot_bytes: 20 * 1024 * 1024,

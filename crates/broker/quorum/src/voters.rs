@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kraft::messages::Batch;
-use kraft::{Content, KRaftVersions, Listener, ReplicaKey, Settings, Voter, VoterSet};
+use kraft::{Content, KRaftVersions, Listener, Machine, ReplicaKey, Settings, Voter, VoterSet};
 use metadata::{KRAFT_VERSION, check_readable};
 use protocol::Uuid;
 use protocol::messages::{KRaftVersionRecord, LeaderChangeMessage, VotersRecord, leader_change_message, voters_record};
@@ -26,14 +26,17 @@ pub enum VoterStatus {
     Voter,
     /// This node only copies the log.
     Observer,
+    /// This controller started with an empty disk. It counts for no majority until it has copied the log, or a new cluster has begun.
+    Blank,
 }
 
 impl VoterStatus {
-    pub(crate) fn of(settings: &QuorumSettings, logged: Option<&VoterSet>) -> VoterStatus {
-        match logged.unwrap_or(&configured_voters(settings, "")) {
-            voters if !voters.contains(&settings.key()) => VoterStatus::Observer,
-            voters if voters.len() == 1 => VoterStatus::OnlyVoter,
-            _ => VoterStatus::Voter,
+    pub(crate) fn of(machine: &Machine) -> VoterStatus {
+        match machine.is_voter() {
+            _ if machine.is_blank() => VoterStatus::Blank,
+            _ if machine.is_only_voter() => VoterStatus::OnlyVoter,
+            true => VoterStatus::Voter,
+            false => VoterStatus::Observer,
         }
     }
 }
@@ -55,6 +58,8 @@ pub(crate) fn machine_settings(
     // An idle leader must respond well before any timeout.
     let wait_ms_max = settings.fetch_timeout_ms.min(settings.request_timeout_ms) / 4;
     Ok(Settings {
+        is_controller: !network.endpoints.is_empty(),
+        allows_missing_voters: settings.allows_missing_voters,
         auto_join: settings.auto_join && !network.endpoints.is_empty(),
         election_timeout_ms: settings.election_timeout_ms,
         election_backoff_max_ms: settings.election_backoff_max_ms,
@@ -89,12 +94,14 @@ fn check_voters(settings: &QuorumSettings, voters: &VoterSet, bootstrap_servers:
     }
 }
 
-fn voter_ids(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Vec<i32> {
+pub(crate) fn voter_ids(settings: &QuorumSettings, logged: Option<&VoterSet>) -> Vec<i32> {
     logged.unwrap_or(&configured_voters(settings, "")).iter().map(|voter| voter.key.id).collect()
 }
 
 pub(crate) fn is_only_voter(settings: &QuorumSettings, logged: Option<&VoterSet>) -> bool {
-    VoterStatus::of(settings, logged) == VoterStatus::OnlyVoter
+    let configured = configured_voters(settings, "");
+    let voters = logged.unwrap_or(&configured);
+    voters.len() == 1 && voters.contains(&settings.key())
 }
 
 /// Fails if another node is a voter.

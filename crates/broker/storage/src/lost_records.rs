@@ -87,6 +87,12 @@ impl LostRecords {
         *self == LostRecords::default()
     }
 
+    /// Returns whether the journal is intact, and only the metadata log lacks records.
+    pub fn are_only_metadata(&self) -> bool {
+        let is_metadata = self.missing.iter().all(|(partition, _)| partition.to_string() == names::METADATA_DIR);
+        is_metadata && self.missing.count() == self.count()
+    }
+
     /// Returns the number of lost records. Each entry of an unknown partition counts as one record.
     pub fn count(&self) -> u64 {
         let known = [&self.unreadable, &self.replaced, &self.missing].into_iter().map(LostOffsets::count);

@@ -11,13 +11,16 @@ pub struct ElectionState {
     pub leader_id: Option<i32>,
     /// The candidate that received this node's vote in this epoch.
     pub voted: Option<ReplicaKey>,
+    /// Whether this node may have forgotten votes or records. Kafka's file has no such field, so the shell stores a marker. It must create
+    /// the marker before it writes the file, and remove the marker afterwards.
+    pub is_blank: bool,
 }
 
 impl ElectionState {
     /// Enters a newer epoch, whose leader is unknown.
     pub(crate) fn enter(&mut self, epoch: i32) {
         assert!(epoch > self.epoch, "epoch {epoch} is not newer than {self:?}");
-        *self = ElectionState { epoch, leader_id: None, voted: None };
+        *self = ElectionState { epoch, leader_id: None, voted: None, ..*self };
     }
 
     /// Votes in the current epoch.

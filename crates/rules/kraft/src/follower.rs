@@ -1,5 +1,7 @@
 //! A node that fetches the log from the leader. Observers do this too.
 
+use std::collections::BTreeSet;
+
 use crate::fault::Fault;
 use crate::machine::{Machine, Role};
 use crate::messages::{Batch, FetchRequest, FetchSnapshotRequest, Fetched, FetchedContent, Request};
@@ -31,6 +33,8 @@ pub(crate) struct Follower {
     pub(crate) update_voter_ms: u64,
     /// Whether the leader knows the listeners and versions of this node.
     pub(crate) has_updated_leader: bool,
+    /// The nodes that have named the leader since this blank node reached the end of the leader's log.
+    pub(crate) witnesses: Option<BTreeSet<i32>>,
 }
 
 impl Follower {
@@ -60,6 +64,7 @@ impl Machine {
             snapshot: None,
             update_voter_ms: fetch_ms,
             has_updated_leader: false,
+            witnesses: None,
         }));
     }
 
@@ -67,6 +72,8 @@ impl Machine {
         let Role::Follower(follower) = &self.role else { return };
         if self.now_ms >= follower.fetch_ms {
             if self.is_electable() { self.become_prospective() } else { self.become_unattached(self.election.epoch) }
+        } else if let Some(witnesses) = follower.witnesses.clone() {
+            self.ask_witnesses(&witnesses);
         } else if self.now_ms >= follower.update_voter_ms && self.update_own_voter() {
             // The next fetch follows the response.
         } else if self.log.is_flushed() || self.has(Fault::FetchesBeforeFlushing) {
@@ -92,7 +99,7 @@ impl Machine {
 
     fn snapshot_request(&self, snapshot: SnapshotFetch) -> FetchSnapshotRequest {
         let SnapshotFetch { id, position } = snapshot;
-        FetchSnapshotRequest { epoch: self.election.epoch, replica: self.key(), snapshot: id, position }
+        FetchSnapshotRequest { epoch: self.election.epoch, replica: self.fetcher(), snapshot: id, position }
     }
 
     /// Fetches the next records. The request also promises that all previous ones are on disk.
@@ -101,10 +108,10 @@ impl Machine {
             to,
             Request::Fetch(FetchRequest {
                 epoch: self.election.epoch,
-                replica: self.key(),
+                replica: self.fetcher(),
                 end: self.log.last(),
                 high_watermark: self.high_watermark,
-                max_wait_ms: self.settings.fetch_max_wait_ms,
+                max_wait_ms: if self.seeks_log_end() { 0 } else { self.settings.fetch_max_wait_ms },
             }),
         );
     }
@@ -114,6 +121,7 @@ impl Machine {
         let Role::Follower(follower) = &mut self.role else { return true };
         // This response can change the log, so an unfinished snapshot may no longer be ahead of it.
         follower.snapshot = None;
+        let is_at_end = matches!(&fetched.content, FetchedContent::Batches(batches) if batches.is_empty());
         let has_advanced = match fetched.content {
             FetchedContent::Batches(batches) => {
                 // Only now the log is known to be a prefix of the leader's.
@@ -125,6 +133,9 @@ impl Machine {
         };
         if has_advanced {
             self.hear_from_leader();
+        }
+        if is_at_end {
+            self.log_end_reached();
         }
         has_advanced
     }
@@ -202,7 +213,7 @@ impl Machine {
 
     /// Whether a log that ends at an offset lacks committed records. A leader that wants this has lost data. This node must not lose it too.
     pub(crate) fn is_committed_beyond(&mut self, offset: i64) -> bool {
-        let high_watermark = self.high_watermark;
+        let high_watermark = self.high_watermark.max(self.stored_high_watermark);
         if offset < high_watermark {
             self.effect(Effect::Report(Violation::CommittedRecordsLost { offset, high_watermark }));
         }

@@ -49,11 +49,13 @@
 //! - A node asks for votes only when its whole log is on disk.
 //! - Records are committed when a majority of the voters has them, and a record of the leader's own epoch with them.
 //! - A node never truncates committed records. If a leader asks for it, the node reports this and does not follow.
+//! - A controller that starts with an empty disk is blank: it counts for no majority until it has copied the log. See the module `blank`.
 //! - The machine checks its most important properties in production: one vote and one leader in an epoch, epochs and the high watermark only
 //!   rise.
 //!
 //! # Differences from Apache Kafka
 //!
+//! - A candidate with an empty log needs all voters. Apache Kafka needs a majority, and lets a voter with an empty disk vote at once.
 //! - A voter whose removal is not committed can still become the leader. Otherwise two voters can block each other for ever.
 //! - An observer starts an election if a nominee needs its vote but has an older log. It leads only until its log is committed.
 //! - A node asks the voters in its log for the leader, in addition to its bootstrap servers.
@@ -67,11 +69,12 @@
 //! # Tests
 //!
 //! `simulation::exhaustive` visits the states of three voters within small limits, and `simulation::schedules` runs random schedules with
-//! crashes, slow disks, partitions, changes of voters and snapshots: about 1,000 per second on one core. `tests/nightly kraft` runs a million.
+//! crashes, slow and lost disks, partitions, changes of voters and snapshots: about 1,000 per second on one core. `tests/nightly kraft` runs a million.
 //! Deliberate errors in the machine show that the schedules find such errors.
 
 #![warn(clippy::missing_errors_doc)]
 
+mod blank;
 mod connections;
 mod effects;
 mod election_state;

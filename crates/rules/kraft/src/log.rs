@@ -52,6 +52,11 @@ impl Log {
         self.end
     }
 
+    /// Whether there is no record, not even in a snapshot.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.end == 0
+    }
+
     pub(crate) fn flushed(&self) -> i64 {
         self.flushed
     }

@@ -30,6 +30,8 @@ pub struct Loaded {
     pub start_offset: i64,
     /// Offset after the last record.
     pub end_offset: i64,
+    /// A high watermark from before the restart, or 0. The node truncates no record below it.
+    pub stored_high_watermark: i64,
     /// The epochs in the log, ascending.
     pub epochs: Vec<EpochStart>,
     /// The snapshots, ascending. If a crash interrupted [`Effect::InstallSnapshot`], the shell first finishes it.
@@ -54,6 +56,7 @@ pub(crate) enum Role {
 #[derive(Clone, Debug)]
 pub struct Machine {
     pub(crate) settings: Settings,
+    pub(crate) started_ms: u64,
     pub(crate) now_ms: u64,
     pub(crate) random: Random,
     pub(crate) election: ElectionState,
@@ -64,6 +67,8 @@ pub struct Machine {
     pub(crate) voters: VoterHistory,
     /// All records below this offset are committed.
     pub(crate) high_watermark: i64,
+    /// Records below this offset were committed before the restart. The node applies them only when a leader confirms them.
+    pub(crate) stored_high_watermark: i64,
     /// Whether the shell is replacing the log by a snapshot.
     pub(crate) is_installing: bool,
     /// Whether a nominee with an older log needs the vote of this observer. Ends when this node hears from a leader, or leads.
@@ -77,8 +82,10 @@ impl Machine {
     /// Starts a node. Times are uptimes in milliseconds. Nodes need different seeds, so that they do not start elections at the same time.
     pub fn new(settings: Settings, loaded: Loaded, now_ms: u64, seed: u64) -> Machine {
         let log = Log::new(loaded.start_offset, loaded.end_offset, loaded.epochs, loaded.snapshots);
-        let recorded = loaded.election.unwrap_or_default();
+        let is_blank = settings.is_controller && log.is_empty();
+        let recorded = loaded.election.unwrap_or(ElectionState { is_blank, ..ElectionState::default() });
         let mut machine = Machine {
+            started_ms: now_ms,
             now_ms,
             random: Random::new(seed),
             election: recorded,
@@ -86,6 +93,7 @@ impl Machine {
             role: Role::Unattached(Unattached { election_ms: u64::MAX }),
             // Snapshots contain only committed records.
             high_watermark: log.latest_snapshot().map_or(0, |id| id.offset),
+            stored_high_watermark: loaded.stored_high_watermark,
             log,
             voters: VoterHistory::new(settings.voters.clone(), loaded.voters),
             is_installing: false,
@@ -103,7 +111,7 @@ impl Machine {
 
     /// Continues in the state that `quorum-state` describes.
     fn start(&mut self) {
-        let ElectionState { epoch, leader_id, voted } = self.election;
+        let ElectionState { epoch, leader_id, voted, .. } = self.election;
         let last_epoch = self.log.last().epoch;
         let was_candidate = leader_id.is_none() && voted == Some(self.key());
         if self.is_only_voter() {
@@ -116,7 +124,8 @@ impl Machine {
         } else if leader_id == Some(self.key().id) || was_candidate && last_epoch == epoch {
             // This node led the epoch. It may have lost records that others have, so it must not write to this epoch again.
             self.become_resigned(Vec::new());
-        } else if was_candidate && self.is_electable() {
+        } else if was_candidate && self.is_electable() && !self.log.is_empty() {
+            // With an empty log, the request would tell a blank voter that the cluster is new. This may no longer be true.
             self.resume_candidacy();
         } else if let Some(leader_id) = leader_id {
             self.become_follower(epoch, leader_id);
@@ -215,8 +224,9 @@ impl Machine {
         self.settings.node.key
     }
 
-    pub(crate) fn is_only_voter(&self) -> bool {
-        self.voters.latest().len() == 1 && self.is_voter()
+    /// Whether this node needs no other node to commit records.
+    pub fn is_only_voter(&self) -> bool {
+        self.voters.latest().len() == 1 && self.is_voter() && !self.is_copying()
     }
 
     /// Whether the tests switched on this fault.
@@ -282,7 +292,8 @@ impl Machine {
     }
 
     pub(crate) fn respond_with(&mut self, token: Token, error: ErrorCode, body: ResponseBody, read: Option<Read>) {
-        let ElectionState { epoch, leader_id, .. } = self.election;
+        // A blank node must not be the witness of another blank node.
+        let (epoch, leader_id) = (self.election.epoch, self.election.leader_id.filter(|_| !self.is_blank()));
         self.effect(Effect::Respond(token, Response { error, epoch, leader_id, body }, read));
     }
 

@@ -12,15 +12,17 @@ use crate::{Destination, ReplicaKey, Voter, VoterSet};
 pub(crate) struct Ballot {
     /// The vote of each voter, if it is known.
     votes: BTreeMap<i32, Option<bool>>,
+    /// The number of votes that win the election.
+    needed: usize,
     /// When the election fails.
     pub(crate) election_ms: u64,
 }
 
 impl Ballot {
     /// The nominee votes for itself, if it is a voter.
-    fn new(voters: &VoterSet, nominee: &ReplicaKey, election_ms: u64) -> Ballot {
+    fn new(voters: &VoterSet, nominee: &ReplicaKey, needed: usize, election_ms: u64) -> Ballot {
         let vote = |voter: &Voter| (voter.key.id, voter.key.matches(nominee).then_some(true));
-        Ballot { votes: voters.iter().map(vote).collect(), election_ms }
+        Ballot { votes: voters.iter().map(vote).collect(), needed, election_ms }
     }
 
     fn record(&mut self, voter: i32, granted: bool) {
@@ -38,11 +40,11 @@ impl Ballot {
     }
 
     fn is_won(&self) -> bool {
-        2 * self.voters_with(Some(true)).count() > self.votes.len()
+        self.voters_with(Some(true)).count() >= self.needed
     }
 
     pub(crate) fn is_lost(&self) -> bool {
-        2 * self.voters_with(Some(false)).count() >= self.votes.len()
+        self.voters_with(Some(false)).count() + self.needed > self.votes.len()
     }
 }
 
@@ -54,12 +56,20 @@ impl Machine {
     /// An observer that blocks an election takes part for the same reason. This is safe, because its own vote does not count.
     pub(crate) fn is_electable(&self) -> bool {
         let is_uncommitted = self.voters.latest_offset().is_some_and(|offset| offset >= self.high_watermark);
-        self.is_voter() || self.blocks_election || is_uncommitted && self.voters.previous().contains(&self.key())
+        let was_voter = is_uncommitted && self.voters.previous().contains(&self.key());
+        (self.is_voter() || self.blocks_election || was_voter) && !self.is_copying()
     }
 
     pub(crate) fn new_ballot(&mut self) -> Ballot {
         let election_ms = self.election_timeout_ms();
-        Ballot::new(self.voters.latest(), &self.key(), election_ms)
+        let voters = self.voters.latest();
+        let needed = if self.needs_all_voters() { voters.len().max(1) } else { voters.majority() };
+        Ballot::new(voters, &self.key(), needed, election_ms)
+    }
+
+    /// Whether this node can only win with all votes, because its log is empty. A missing voter may have the only copy of the records.
+    pub fn needs_all_voters(&self) -> bool {
+        self.log.is_empty() && !self.settings.allows_missing_voters
     }
 
     pub(crate) fn become_prospective(&mut self) {

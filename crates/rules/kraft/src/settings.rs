@@ -9,6 +9,10 @@ pub struct Settings {
     pub node: Voter,
     /// `controller.quorum.voters`: the voters with `kraft.version` 0.
     pub voters: VoterSet,
+    /// Whether this node is a controller. Only a controller can have voted, so only a controller starts blank.
+    pub is_controller: bool,
+    /// Whether a majority can elect this node although its log is empty. A majority that has lost its disks then starts a new cluster.
+    pub allows_missing_voters: bool,
     /// Number of addresses that this node can ask for the leader.
     pub bootstrap_servers: usize,
     /// `auto.join.enable`: a controller that is no voter adds itself, once for each process (KIP-853).
@@ -33,6 +37,8 @@ impl Settings {
         Settings {
             node,
             voters,
+            is_controller: true,
+            allows_missing_voters: false,
             bootstrap_servers,
             auto_join: false,
             election_timeout_ms: 1_000,

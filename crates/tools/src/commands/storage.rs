@@ -4,6 +4,7 @@ mod format;
 mod info;
 mod initial_voters;
 mod recover;
+mod recover_quorum;
 mod scram;
 
 use std::io::{self, Write};
@@ -53,6 +54,8 @@ enum Action {
     FeatureDependencies(Levels),
     /// Recover log directories after a crash, so that Apache Kafka can use them
     Recover(recover::RecoverArgs),
+    /// Make this node the only voter, after half or more of the controllers have lost their metadata log for good
+    RecoverQuorum(recover_quorum::RecoverQuorumArgs),
 }
 
 /// The properties file of a node.
@@ -108,6 +111,7 @@ pub fn run(args: StorageArgs) -> Result<(), Failure> {
         Action::FeatureDependencies(Levels { feature, form }) => {
             Ok(write!(out, "{}", feature_levels::dependencies(&feature, form.output)?)?)
         }
+        Action::RecoverQuorum(args) => recover_quorum::run(&Host::real(), &args, &mut out),
         Action::Recover(args) => recover::run(&Host::real(), &args, &mut out),
     }
 }

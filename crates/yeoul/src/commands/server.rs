@@ -51,6 +51,8 @@ const LOST_DISK_HINT: &str =
     "\nhint: if this node has lost a disk or replaces a dead machine, do not format: add --replace";
 const LOST_RECORDS_HINT: &str = "\nhint: in a cluster, accepting the loss can make other nodes lose these records too. \
      Instead, move this log directory aside, and start the node with --replace";
+const LOST_METADATA_HINT: &str = "\nhint: in a cluster, do not accept the loss. Start the node with --replace: it copies the metadata \
+     log again, and keeps its partitions";
 
 /// The beginning of the last line of a broker that fails.
 const ERROR: &str = "yeoul server: ";
@@ -76,12 +78,16 @@ pub struct ServerArgs {
     /// Run in the background, with the log in `$LOG_DIR/kafkaServer.out`; returns when the broker is ready
     #[arg(long)]
     daemon: bool,
-    /// Take the place of a dead node with the same `node.id`: format the empty log directories, and copy the data from the cluster
+    /// Take the place of a dead node with the same `node.id`: format the empty log directories, and copy the data from the cluster.
+    /// Also copies a damaged metadata log again
     #[arg(long)]
     replace: bool,
     /// With --replace, continue even if only the dead node had all records of some partitions
     #[arg(long, requires = "replace")]
     accept_data_loss: bool,
+    /// Start a new cluster with only a majority of its controllers. Never use it after the first start
+    #[arg(long, conflicts_with = "replace")]
+    allow_missing_voters: bool,
     /// How the broker writes segments; for benchmarks
     #[arg(long, value_enum, default_value_t = Destage::Direct, hide = true)]
     destage: Destage,
@@ -129,6 +135,12 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     warn_of_utf8(&properties);
     log_notices(&notices);
     exposure::warn(&config);
+    if args.allow_missing_voters {
+        tracing::warn!(
+            hint = "remove the flag after the first start",
+            "with --allow-missing-voters, controllers that have lost their disks can start an empty cluster in place of the real one"
+        );
+    }
     java::warn_of_variables();
     if !args.environment {
         environment::warn_of_unused();
@@ -136,7 +148,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
-    let has_peers = config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1;
+    let has_peers = config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller;
     let is_standalone = args.file.is_none();
     if is_standalone && !args.replace {
         format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())
@@ -152,8 +164,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             Err(StartError::Directories(error @ VerifyError::NotFormatted(_))) if has_peers => {
                 return Err(format!("{error}{LOST_DISK_HINT}"));
             }
-            Err(StartError::Storage(error @ StorageError::LostRecords { .. })) if has_peers => {
-                return Err(format!("{error}{LOST_RECORDS_HINT}"));
+            Err(error @ StartError::Storage(StorageError::LostRecords { .. })) if has_peers => {
+                let hint = if error.needs_new_metadata_log() { LOST_METADATA_HINT } else { LOST_RECORDS_HINT };
+                return Err(format!("{error}{hint}"));
             }
             started => started.map_err(explain)?,
         };
@@ -269,6 +282,7 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
     ServerOptions {
         destage,
         replacement,
+        allows_missing_voters: args.allow_missing_voters,
         loggers: Some(loggers),
         on_wait: Some(report_wait),
         console: Some(console::router),

@@ -41,7 +41,7 @@ impl MetadataListener for Logger {
 
 fn main() -> Result<(), Failure> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_ansi(false).init();
-    let path = std::env::args().nth(1).ok_or("usage: quorum_node SERVER.PROPERTIES")?;
+    let path = std::env::args().nth(1).ok_or("usage: quorum_node SERVER.PROPERTIES [--allow-missing-voters]")?;
     let properties = Properties::parse(&std::fs::read_to_string(path)?)?;
     let (config, _) = BrokerConfig::new(&properties).map_err(|errors| format!("{errors:?}"))?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -58,7 +58,8 @@ async fn join(config: &BrokerConfig) -> Result<(Arc<Quorum>, Arc<LogDir>), Failu
     let (host, dir) = (Host::real(), &config.node.metadata_log_dir);
     let directory = load_directories(&host, std::slice::from_ref(dir), dir, config.node.id)?.directories.remove(0);
     let (log_dir, _) = LogDir::open(host.clone(), dir, LogDirOptions::default())?;
-    let settings = QuorumSettings::of(config, directory.directory_id);
+    let allows_missing_voters = std::env::args().any(|word| word == "--allow-missing-voters");
+    let settings = QuorumSettings { allows_missing_voters, ..QuorumSettings::of(config, directory.directory_id) };
     let network = QuorumNetwork::of(config, directory.cluster_id.clone(), Arc::new(TcpSockets), Default::default());
     let quorum = Quorum::join(host, log_dir.clone(), settings, network, |records| records, Arc::new(Logger)).await?;
     if let Some(bound) = config.network.controller_listeners.first() {

@@ -91,7 +91,8 @@ impl Assembly<'_> {
 
     async fn join_quorum(&self, queue: Arc<Queue>) -> Result<Arc<Quorum>, StartError> {
         let (metadata, config) = (self.directories.metadata(), self.config.clone());
-        let settings = QuorumSettings::of(&config, metadata.id);
+        let allows_missing_voters = self.options.allows_missing_voters;
+        let settings = QuorumSettings { allows_missing_voters, ..QuorumSettings::of(&config, metadata.id) };
         let endpoint = |Listener { name, host, port, .. }| Endpoint { name, host, port };
         let network = QuorumNetwork {
             endpoints: self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect(),

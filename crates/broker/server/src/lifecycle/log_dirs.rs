@@ -29,7 +29,11 @@ pub(super) fn open(
         identity.map(|identity| (identity.directory_id, open_directory(host, config, identity, options)))
     };
     let metadata_path = &config.node.metadata_log_dir;
-    let metadata = open(metadata_path).map_or(Err(StorageError::Closed), |(_, opened)| opened)?;
+    let metadata = open(metadata_path).map_or(Err(StorageError::Closed), |(_, opened)| opened);
+    let metadata = metadata.map_err(|error| match error {
+        StorageError::Unopened { .. } => StartError::Quorum(error.into()),
+        error => error.into(),
+    })?;
     let directory = |path: &PathBuf| match (path == metadata_path).then(|| metadata.clone()) {
         Some(opened) => Ok(ConfiguredDirectory::opened(path, opened)),
         None => match open(path) {

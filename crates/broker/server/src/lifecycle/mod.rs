@@ -50,6 +50,8 @@ pub struct ServerOptions {
     pub on_wait: Option<fn(&str)>,
     /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories itself.
     pub replacement: Option<Replacement>,
+    /// Whether a majority of the controllers can start a new cluster. Otherwise the first election needs all of them.
+    pub allows_missing_voters: bool,
     /// With a console, the node notes changes for it, and the HTTP listener has a default address.
     pub console: Option<Console>,
 }

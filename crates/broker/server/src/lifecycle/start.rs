@@ -20,7 +20,7 @@ use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
 use crate::membership::assignments::{self, Event};
 use crate::membership::heartbeats::Heartbeats;
-use crate::membership::{active_controller, health, registration, single_node, stored_epoch, voters};
+use crate::membership::{active_controller, health, registration, second_quorum, single_node, stored_epoch, voters};
 use crate::monitoring::http;
 use crate::monitoring::sampling;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
@@ -44,7 +44,7 @@ const LOGIN_BYTES_MAX: usize = 8 * 1024 * 1024;
 impl Server {
     /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
     ///
-    /// Waits for a majority of the controllers without a time limit, so start the nodes of a cluster concurrently.
+    /// Waits without a time limit for a majority of the controllers, or for all of them in a new cluster. So start the nodes of a cluster concurrently.
     ///
     /// # Errors
     /// The first step that fails: the security settings, the log directories, a listener, the metadata log or the registration. A port
@@ -56,7 +56,26 @@ impl Server {
         options: ServerOptions,
     ) -> BoxFuture<'static, Result<Server, StartError>> {
         // Rust compiles an `async fn` and the tasks that it spawns in each crate that awaits it, with that crate's optimization level.
-        Box::pin(Server::start_node(host, sockets, config, options))
+        Box::pin(Server::start_or_replace(host, sockets, config, options))
+    }
+
+    /// Only a start shows that the metadata log is damaged or contradicts the leader. A replacement then starts again without this log.
+    async fn start_or_replace(
+        host: Host,
+        sockets: Arc<dyn Sockets>,
+        config: BrokerConfig,
+        options: ServerOptions,
+    ) -> Result<Server, StartError> {
+        let start = || Server::start_node(host.clone(), Arc::clone(&sockets), config.clone(), options.clone());
+        let Some(replacement) = options.replacement else { return start().await };
+        let security = Outgoing::new(&config).map_err(StartError::Join)?.security(Route::Controller);
+        let preparation = Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement };
+        preparation.run().await?;
+        match start().await {
+            Err(error) if error.needs_new_metadata_log() => preparation.set_metadata_log_aside(&error).await?,
+            started => return started,
+        }
+        start().await
     }
 
     async fn start_node(
@@ -67,12 +86,6 @@ impl Server {
     ) -> Result<Server, StartError> {
         let outgoing = Outgoing::new(&config).map_err(StartError::Join)?;
         let logins = Logins::start(&config)?;
-        if let Some(replacement) = options.replacement {
-            let security = outgoing.security(Route::Controller);
-            Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement }
-                .run()
-                .await?;
-        }
         let certificates = Certificates::load(&config, host.clock.now_ms())?;
         let loaded =
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
@@ -125,6 +138,7 @@ impl Server {
             let directories = Arc::clone(directories);
             let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
         }
+        self.membership_tasks.spawn(voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir)));
         connection_limits::follow(node, self.network.bounds()).await;
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
@@ -197,7 +211,8 @@ impl Server {
             membership.incarnation,
             advertised,
         ));
-        self.membership_tasks.spawn(voters::warn_while_observer(Arc::clone(node)));
+        self.membership_tasks.spawn(voters::warn_while_not_voting(Arc::clone(node)));
+        self.membership_tasks.spawn(second_quorum::watch(Arc::clone(node)));
         self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(node)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         self.listen(listeners, self.addresses.len(), usize::MAX);

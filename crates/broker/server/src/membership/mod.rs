@@ -7,9 +7,10 @@
 //! | `health` | gives up the roles of this node while a disk hangs, or while it reaches no other node |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
 //! | `registration` | the registration requests, and the registration of this controller |
+//! | `second_quorum` | warns of another quorum with the same cluster id |
 //! | `single_node` | the faster start and stop of a cluster with one node |
 //! | `stored_epoch` | the broker epoch in the log directories |
-//! | `voters` | checks whether the other controllers run |
+//! | `voters` | checks whether the other controllers run, and stores the high watermark of the metadata log |
 
 pub(crate) mod active_controller;
 pub(crate) mod assignments;
@@ -17,6 +18,7 @@ pub(crate) mod health;
 mod heartbeat_channel;
 pub(crate) mod heartbeats;
 pub(crate) mod registration;
+pub(crate) mod second_quorum;
 pub(crate) mod single_node;
 pub(crate) mod stored_epoch;
 pub(crate) mod voters;

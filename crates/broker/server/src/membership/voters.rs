@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use client::{ClientError, ClientOptions, Connection};
 use futures::future::join_all;
-use protocol::messages::DescribeClusterRequest;
+use protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use quorum::{Address, OtherVoters, VoterStatus};
+use storage::LogDir;
 use tokio::time::{sleep, timeout};
 
 use crate::node::Node;
@@ -22,10 +23,14 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// The time in which a new controller can join the voters without a warning.
 const OBSERVER_QUIET: Duration = Duration::from_secs(10);
 const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
+/// The interval at which a node stores the high watermark of the metadata log.
+const STORE_INTERVAL: Duration = Duration::from_secs(5);
+const LOST_QUORUM_HINT: &str = ". A controller that has lost its metadata log does not vote. If half or more of them have lost it for good, \
+     see `yeoul storage recover-quorum --help`";
 /// The endpoint type of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
-fn probe_options(node: &Node) -> ClientOptions {
+pub(super) fn probe_options(node: &Node) -> ClientOptions {
     node.client_options(Route::Controller, node.id.to_string(), PROBE_TIMEOUT)
 }
 
@@ -60,29 +65,37 @@ pub(crate) async fn majority_ended(node: &Node) {
 /// Logs periodically for which controllers this node waits. Returns only with a reason why the wait cannot end.
 pub(crate) async fn explain_wait(node: &Node, on_wait: Option<fn(&str)>) -> String {
     sleep(FIRST_REPORT).await;
+    // An ordinary election ends before the second report.
+    let mut hint = "";
     loop {
         let voters = node.quorum.other_voters().await.unwrap_or_default();
         let cluster_ids =
             join_all(voters.nodes.iter().map(|(_, address)| cluster_id_at(address, probe_options(node)))).await;
         let status = match diagnose(&node.cluster_id, &voters, &cluster_ids) {
-            Ok(status) => status,
+            Ok(status) => status + hint,
             Err(reason) => return reason,
         };
+        hint = LOST_QUORUM_HINT;
         tracing::info!("{status}");
         on_wait.into_iter().for_each(|report| report(&status));
         sleep(REPORT_INTERVAL).await;
     }
 }
 
-/// Warns periodically while this controller is an observer, because its operator may rely on its vote.
-pub(crate) async fn warn_while_observer(node: Arc<Node>) {
+/// Warns periodically while this controller does not vote, because its operator may rely on its vote.
+pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
     let _ = node.quorum.caught_up().await;
     let mut status = node.quorum.voter_status();
-    while status.wait_for(|status| *status == VoterStatus::Observer).await.is_ok() {
+    let votes = |status: &VoterStatus| matches!(status, VoterStatus::OnlyVoter | VoterStatus::Voter);
+    while status.wait_for(|status| !votes(status)).await.is_ok() {
         let mut pause = OBSERVER_QUIET;
-        while timeout(pause, status.wait_for(|status| *status != VoterStatus::Observer)).await.is_err() {
+        while timeout(pause, status.wait_for(votes)).await.is_err() {
+            let hint = match status.get() {
+                VoterStatus::Blank => "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses",
+                _ => "add it with `yeoul metadata-quorum add-controller`. If it replaces a failed controller, restart it with --replace",
+            };
             tracing::warn!(
-                hint = "add it with `yeoul metadata-quorum add-controller`. If it replaces a failed controller, restart it with --replace",
+                hint,
                 "this controller is only an observer: it does not vote, and cannot take over from a failed controller"
             );
             pause = OBSERVER_WARNING_INTERVAL;
@@ -90,11 +103,29 @@ pub(crate) async fn warn_while_observer(node: Arc<Node>) {
     }
 }
 
+/// Stores the high watermark of the metadata log, so that this node notices a leader without these records even after a crash.
+pub(crate) async fn store_high_watermark(node: Arc<Node>, dir: Arc<LogDir>) {
+    let mut published = node.published.clone();
+    while published.changed().await.is_ok() {
+        sleep(STORE_INTERVAL).await;
+        if !node.quorum.is_only_voter() {
+            let dir = Arc::clone(&dir);
+            // An older offset is valid too, and the directory reports a failed disk itself.
+            let _ = quorum::spawn_blocking(move || dir.store_high_watermarks()).await;
+        }
+    }
+}
+
 /// Returns the cluster id of a controller that responds.
 pub(crate) async fn cluster_id_at(address: &Address, options: ClientOptions) -> Option<String> {
+    cluster_at(address, options).await.map(|cluster| cluster.cluster_id)
+}
+
+/// Returns the cluster as a controller sees it, if the controller responds.
+pub(crate) async fn cluster_at(address: &Address, options: ClientOptions) -> Option<DescribeClusterResponse> {
     let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
     let response = Connection::open(&address.to_string(), options).await.ok()?.call(&request).await.ok()?;
-    (response.error_code == 0).then_some(response.cluster_id)
+    (response.error_code == 0).then_some(response)
 }
 
 /// Describes the wait. Fails if too many controllers belong to other clusters.
@@ -109,6 +140,10 @@ fn diagnose(own_id: &str, voters: &OtherVoters, cluster_ids: &[Option<String>]) 
     }
     Ok(match missing.is_empty() {
         true => "waiting for the controllers to elect a leader, and for its metadata".to_owned(),
+        false if voters.are_all_needed => format!(
+            "waiting for all controllers, because the metadata log of this node is empty: {missing}. Only in a new cluster, \
+             --allow-missing-voters starts without them"
+        ),
         false => format!("waiting for a majority of the controllers: {missing}"),
     })
 }
@@ -127,7 +162,7 @@ mod tests {
 
     fn diagnosis(cluster_ids: [Option<&str>; 2]) -> Result<String, String> {
         let nodes = [2, 3].map(|id| (Some(id), Address { host: format!("host{id}"), port: 9093 })).into();
-        diagnose("ours", &OtherVoters { nodes, failures_max: 1 }, &cluster_ids.map(|id| id.map(str::to_owned)))
+        diagnose("ours", &OtherVoters { nodes, failures_max: 1, are_all_needed: false }, &cluster_ids.map(|id| id.map(str::to_owned)))
     }
 
     #[test]
@@ -138,6 +173,13 @@ mod tests {
         assert!(shows_end(&closed, true) && !shows_end(&closed, false));
         let refused = ClientError::Connect { address: String::new(), source: ErrorKind::ConnectionRefused.into() };
         assert!(shows_end(&refused, false));
+    }
+
+    #[test]
+    fn a_voter_with_an_empty_log_names_the_missing_voters_and_the_flag() {
+        let nodes = vec![(Some(2), Address { host: "host2".to_owned(), port: 9093 })];
+        let status = diagnose("ours", &OtherVoters { nodes, failures_max: 0, are_all_needed: true }, &[None]).unwrap();
+        assert!(status.contains("node 2 at host2:9093 does not respond. Only in a new cluster, --allow-missing-voters"));
     }
 
     #[test]

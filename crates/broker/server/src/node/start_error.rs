@@ -63,6 +63,15 @@ fn advice(error: &StorageError) -> &'static str {
 }
 
 impl StartError {
+    /// Whether the node could start with a new copy of its metadata log.
+    pub fn needs_new_metadata_log(&self) -> bool {
+        match self {
+            StartError::Quorum(error) => error.needs_new_log(),
+            StartError::Storage(StorageError::LostRecords { lost_records, .. }) => lost_records.are_only_metadata(),
+            _ => false,
+        }
+    }
+
     /// Returns the error of the listener that cannot be bound, if this is the reason.
     pub fn bind_error(&self) -> Option<&BindError> {
         if let StartError::Bind(error) = self { Some(error) } else { None }

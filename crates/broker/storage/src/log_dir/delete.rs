@@ -211,6 +211,14 @@ impl LogDir {
         Ok(())
     }
 
+    /// Renames the directory of the metadata log, so that the node copies the log again.
+    pub(super) fn set_metadata_log_aside(&self, dir: &Path) -> Result<(), StorageError> {
+        let stray = self.rename(dir, STRAY)?;
+        self.context.work.name_added();
+        tracing::warn!(dir = %stray.display(), "set the metadata log aside. Delete this directory when the node works again");
+        Ok(())
+    }
+
     /// Renames a directory and schedules its removal.
     pub(super) fn rename_and_remove(&self, dir: &Path, delay: Duration) -> Result<(), StorageError> {
         let target = self.rename(dir, DELETED)?;

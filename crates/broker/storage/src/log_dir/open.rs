@@ -124,7 +124,8 @@ impl LogDir {
             report.had_journal = true;
             report.journal_bytes = bytes;
             report.lost_records = lost_records;
-            entries.into_iter().for_each(|entry| replays.add(entry));
+            let is_kept = |entry: &ReadEntry| !(self.context.options.sets_metadata_log_aside && entry.log.topic_id == Uuid::METADATA_TOPIC_ID);
+            entries.into_iter().filter(is_kept).for_each(|entry| replays.add(entry));
         }
         let recovery_points = self.load_offsets(offset_checkpoint::RECOVERY_POINT)?;
         let has_lost_recovery_points = recovery_points.is_empty() && self.has_lost_recovery_points();
@@ -214,6 +215,8 @@ impl LogDir {
                 "found a stray partition directory, which the cluster metadata does not know. Delete it if you do not need its \
                  records"
             );
+        } else if self.context.options.sets_metadata_log_aside && name == names::METADATA_DIR {
+            return self.set_metadata_log_aside(&dir);
         } else if is_partition(name) {
             return match self.open_log(name, dir.clone(), &self.context.logs, opening) {
                 Err(error) if error.concerns_one_log() => self.skip_log(name, dir, error, opening),
@@ -240,7 +243,8 @@ impl LogDir {
     ) -> Result<(), StorageError> {
         let known = names::partition_in(name).map(|(topic, number)| TopicPartition::new(topic, number));
         let Some(partition) = known.filter(|partition| !opening.journaled.contains(partition)) else {
-            return Err(error);
+            let is_metadata = name == names::METADATA_DIR;
+            return Err(if is_metadata { StorageError::Unopened { dir, reason: error.to_string().into() } } else { error });
         };
         let disk = &*self.context.host.disk;
         let log = UnopenedLog {

@@ -42,6 +42,9 @@ pub struct LogDirOptions {
     pub destage: DestageMode,
     /// Opens the directory even if this many acknowledged records are lost. If more are lost, opening fails and changes no record.
     pub accepted_lost_records: u64,
+    /// Renames the metadata log to a stray directory without reading it, and ignores its journal entries. Close the directory before it
+    /// gets a new metadata log: [`recover`](crate::recover) does so.
+    pub sets_metadata_log_aside: bool,
     /// Settings of each log until [`create_log`](crate::LogDir::create_log) sets its own.
     pub default_config: LogConfig,
 }
@@ -58,6 +61,7 @@ impl Default for LogDirOptions {
             checkpoint_interval: Duration::from_secs(10),
             destage: DestageMode::Direct,
             accepted_lost_records: 0,
+            sets_metadata_log_aside: false,
             default_config: LogConfig::default(),
         }
     }

@@ -7,7 +7,7 @@ use protocol::Uuid;
 
 use super::LogDir;
 use super::context::Context;
-use crate::files::{clean_shutdown, offset_checkpoint};
+use crate::files::{clean_shutdown, names, offset_checkpoint};
 use crate::segment::SegmentError;
 use crate::{StorageError, TopicIdPartition, TopicPartition};
 
@@ -70,6 +70,10 @@ impl LogDir {
     /// Records a log that could not be opened.
     pub(super) fn add_unopened(&self, partition: TopicPartition, log: UnopenedLog) {
         let UnopenedLog { dir, error, .. } = &log;
+        // The node cannot start without its metadata log, and the error of the start names the remedy.
+        if dir.ends_with(names::METADATA_DIR) {
+            return drop(self.context.unopened.write().insert(partition, log));
+        }
         tracing::error!(
             %partition, dir = %dir.display(), %error,
             "the broker cannot open this log, and leaves its files unchanged. The partition is offline. To keep the records \

@@ -205,6 +205,13 @@ impl Cluster {
         self.schedule(down_ms, Event::Restart(node));
     }
 
+    /// The node returns with an empty disk and its old identity.
+    pub fn wipe(&mut self, node: usize, down_ms: u64) {
+        self.crash(node, down_ms);
+        self.trace(|| format!("{node} loses its disk"));
+        self.nodes[node].disk.wipe();
+    }
+
     pub fn restart(&mut self, node: usize) {
         let local_ms = self.local_ms(node);
         self.nodes[node].restart(local_ms, &mut self.random);

@@ -99,7 +99,7 @@ impl LogImage {
             voters.extend(header.voters.clone().map(|voters| (header.end_offset - 1, voters)));
         }
         let snapshots = self.snapshots.iter().map(|snapshot| snapshot.id).collect();
-        Loaded { election, start_offset: self.start, end_offset: self.end(), epochs, snapshots, voters }
+        Loaded { election, start_offset: self.start, end_offset: self.end(), stored_high_watermark: 0, epochs, snapshots, voters }
     }
 }
 
@@ -113,6 +113,8 @@ pub struct Disk {
     flushed: usize,
     state: Option<ElectionState>,
     writing: Option<ElectionState>,
+    /// The high watermark that survives a crash.
+    pub high_watermark: i64,
 }
 
 impl Disk {
@@ -173,18 +175,25 @@ impl Disk {
         self.state = self.writing.take();
     }
 
+    /// Loses everything but the voters from formatting, as if the operator had formatted a new disk in the same way.
+    pub fn wipe(&mut self) {
+        *self = Disk::new(self.log.formatted.clone());
+    }
+
     /// Loses a random number of the last changes, and `quorum-state` if it was being written.
     pub fn crash(&mut self, random: &mut Random) {
         self.flush(self.flushed + random.below(self.unflushed.len() as u64 + 1) as usize);
         self.unflushed.clear();
         self.log = self.durable.clone();
         if self.writing.is_some() && random.below(2) == 0 {
-            self.finish_state();
+            // The marker of a blank node is removed last.
+            let keeps_marker = self.state.is_none_or(|state| state.is_blank) && random.below(2) == 0;
+            self.state = self.writing.map(|state| ElectionState { is_blank: state.is_blank || keeps_marker, ..state });
         }
         self.writing = None;
     }
 
     pub fn load(&self) -> Loaded {
-        self.log.load(self.state)
+        Loaded { stored_high_watermark: self.high_watermark, ..self.log.load(self.state) }
     }
 }

@@ -1,5 +1,5 @@
 //! Visits all states of a small cluster: requests arrive in any order, requests and responses get lost, timeouts expire at any time, nodes
-//! crash, and leaders append records. The epochs, the log and the number of crashes are limited. Disks are fast, a response arrives at once
+//! crash or lose their disks, and leaders append records. The epochs, the log and the faults are limited. Disks are fast, a response arrives at once
 //! or never, and a request is lost when its sender no longer waits. The random schedules test delays.
 //!
 //! Time stands still. A timeout is a step, so every order of timeouts occurs.
@@ -31,6 +31,8 @@ struct Limits {
     /// Length of the log, including one record for each leader.
     records: i64,
     crashes: usize,
+    /// Number of lost disks.
+    wipes: usize,
     /// Number of states after which the search stops.
     states: usize,
 }
@@ -65,6 +67,7 @@ struct State {
     answer: Option<Answer>,
     invariants: Rc<Invariants>,
     crashes: usize,
+    wipes: usize,
 }
 
 /// A step to another state.
@@ -76,6 +79,8 @@ enum Step {
     Expire(usize, usize),
     Write(usize),
     Crash(usize),
+    /// The node returns with an empty disk.
+    Wipe(usize),
 }
 
 /// Lets the current timeout of a node expire.
@@ -91,18 +96,31 @@ fn expire(machine: &mut Machine) {
 }
 
 impl State {
-    fn first(fault: Option<Fault>) -> State {
+    /// Three voters with empty logs, of which the first has started an election. They are equal until then. Unless they are `blank`, a
+    /// majority suffices, so the first epoch already shows the rules of later epochs.
+    fn first(blank: bool, fault: Option<Fault>) -> State {
         let voters = configured_voters(0..3);
         let node = |index| {
             // Without bootstrap servers and long fetches, there are fewer requests.
             let settings = Settings::new(voter(index), voters.clone(), 0);
             let settings = Settings { fetch_max_wait_ms: 0, retry_backoff_ms: 0, ..settings };
+            let settings = Settings { is_controller: blank, allows_missing_voters: !blank, ..settings };
             let mut node = Node::new(settings, Disk::new(None), NOW_MS, 0);
             node.machine.fault = fault;
             Rc::new(node)
         };
         let nodes = (0..3).map(node).collect();
-        State { nodes, requests: Vec::new(), answer: None, invariants: Rc::default(), crashes: 0 }
+        State { nodes, requests: Vec::new(), answer: None, invariants: Rc::default(), crashes: 0, wipes: 0 }.after(Step::Expire(0, 1))
+    }
+
+    /// A cluster whose voters all have the first record of epoch 1, and know that it is committed.
+    fn settled(fault: Option<Fault>) -> State {
+        let mut state = State::first(true, fault);
+        while state.nodes.iter().any(|node| node.machine.high_watermark() == 0) {
+            let oldest = (0..state.requests.len()).min_by_key(|index| state.requests[*index].id);
+            state = state.after(Step::Deliver(oldest.expect("a node waits for a response"), true));
+        }
+        state
     }
 
     fn steps(&self, limits: Limits) -> Vec<Step> {
@@ -118,6 +136,9 @@ impl State {
             }
             if self.crashes < limits.crashes {
                 steps.push(Step::Crash(node));
+            }
+            if self.wipes < limits.wipes {
+                steps.push(Step::Wipe(node));
             }
         }
         steps
@@ -141,6 +162,14 @@ impl State {
                 state.crashes += 1;
                 state.requests.retain(|envelope| envelope.sender != node);
                 state.with(node, |node| node.restart(NOW_MS, &mut Random::new(0)));
+            }
+            Step::Wipe(node) => {
+                state.wipes += 1;
+                state.requests.retain(|envelope| envelope.sender != node);
+                state.with(node, |node| {
+                    node.disk.wipe();
+                    node.restart(NOW_MS, &mut Random::new(0));
+                });
             }
         }
         state.lose_late_requests();
@@ -196,9 +225,10 @@ impl State {
         }
     }
 
-    /// Lets one node decide on a pre-vote. The third one rejects it, so that the pre-election ends at once.
+    /// Lets one node decide on a pre-vote. The third one rejects it, so that the pre-election ends at once. An empty log needs both.
     fn hold_pre_election(&mut self, node: usize, other: usize) {
-        let is_rejected = |envelope: &mut Rc<Envelope>| envelope.is_pre_vote() && envelope.receiver != other;
+        let asks_one = !self.nodes[node].machine.needs_all_voters();
+        let is_rejected = |envelope: &mut Rc<Envelope>| envelope.is_pre_vote() && envelope.receiver != other && asks_one;
         let rejected: Vec<_> = self.requests.extract_if(.., is_rejected).collect();
         self.deliver_pre_votes();
         let (error, epoch, body) =
@@ -239,7 +269,7 @@ impl State {
         }
         let requests = self.requests.iter().map(|envelope| envelope.fingerprint());
         requests.fold(0_u64, u64::wrapping_add).hash(&mut hasher);
-        (self.crashes, self.invariants.fingerprint()).hash(&mut hasher);
+        (self.crashes, self.wipes, self.invariants.fingerprint()).hash(&mut hasher);
         hasher.finish()
     }
 
@@ -251,9 +281,7 @@ impl State {
 }
 
 /// Visits the states breadth-first. Returns their number.
-fn search(limits: Limits, fault: Option<Fault>) -> usize {
-    // The nodes are equal until the first of them starts an election.
-    let first = State::first(fault).after(Step::Expire(0, 1));
+fn search(first: State, limits: Limits) -> usize {
     let mut seen = HashSet::from([first.fingerprint()]);
     let mut next = VecDeque::from([first]);
     while let Some(state) = next.pop_front().filter(|_| seen.len() < limits.states) {
@@ -269,8 +297,8 @@ fn search(limits: Limits, fault: Option<Fault>) -> usize {
 
 #[test]
 fn the_search_finds_a_second_vote_in_an_epoch() {
-    let limits = Limits { epochs: 1, records: 2, crashes: 0, states: usize::MAX };
-    assert!(std::panic::catch_unwind(|| search(limits, Some(Fault::VotesTwice))).is_err());
+    let limits = Limits { epochs: 1, records: 2, crashes: 0, wipes: 0, states: usize::MAX };
+    assert!(std::panic::catch_unwind(|| search(State::first(false, Some(Fault::VotesTwice)), limits)).is_err());
 }
 
 fn limit(name: &str, default: usize) -> usize {
@@ -279,8 +307,8 @@ fn limit(name: &str, default: usize) -> usize {
 
 #[test]
 fn three_voters_agree_in_every_state_of_one_epoch() {
-    let limits = Limits { epochs: 1, records: 2, crashes: limit("KRAFT_CRASHES", 0), states: usize::MAX };
-    println!("all {} states with {limits:?}", search(limits, None));
+    let limits = Limits { epochs: 1, records: 2, crashes: limit("KRAFT_CRASHES", 0), wipes: 0, states: usize::MAX };
+    println!("all {} states with {limits:?}", search(State::first(false, None), limits));
 }
 
 #[test]
@@ -289,9 +317,27 @@ fn three_voters_agree_in_the_first_states_of_several_epochs() {
         epochs: limit("KRAFT_EPOCHS", 2) as i32,
         records: limit("KRAFT_RECORDS", 2) as i64,
         crashes: limit("KRAFT_CRASHES", 0),
+        wipes: 0,
         states: limit("KRAFT_STATES", 60_000),
     };
     let begin = Instant::now();
-    let states = search(limits, None);
+    let states = search(State::first(false, None), limits);
     println!("{states} states with {limits:?} in {:.1?}", begin.elapsed());
+}
+
+fn lost_disk_limits(records: i64) -> Limits {
+    let (crashes, states) = (limit("KRAFT_CRASHES", 0), limit("KRAFT_STATES", 30_000));
+    Limits { epochs: limit("KRAFT_EPOCHS", 2) as i32, records, crashes, wipes: 1, states }
+}
+
+#[test]
+fn three_voters_agree_although_one_loses_its_disk() {
+    println!("{} states of a first start", search(State::first(true, None), lost_disk_limits(1)));
+    println!("{} states of a running cluster", search(State::settled(None), lost_disk_limits(2)));
+}
+
+#[test]
+fn the_search_finds_the_vote_of_an_empty_disk() {
+    let first = || State::settled(Some(Fault::VotesWhileBlank));
+    assert!(std::panic::catch_unwind(|| search(first(), lost_disk_limits(2))).is_err());
 }

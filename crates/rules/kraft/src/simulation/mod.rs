@@ -1,9 +1,10 @@
-//! Toy clusters that search for errors in the machine. See `schedules`, `exhaustive` and `scenarios`.
+//! Toy clusters that search for errors in the machine. See `schedules`, `exhaustive`, `scenarios` and `lost_disks`.
 
 mod cluster;
 mod disk;
 mod exhaustive;
 mod invariants;
+mod lost_disks;
 mod node;
 mod scenarios;
 mod schedules;

@@ -125,7 +125,10 @@ impl Node {
                 self.disk.truncate(offset);
                 None
             }
-            Effect::RaiseHighWatermark(offset) => Some(Action::Commit(offset)),
+            Effect::RaiseHighWatermark(offset) => {
+                self.disk.high_watermark = self.disk.high_watermark.max(offset);
+                Some(Action::Commit(offset))
+            }
             Effect::WriteSnapshot(_) => None,
             Effect::InstallSnapshot(id) => {
                 let snapshot = self.snapshot.take().expect("the last response has the snapshot");

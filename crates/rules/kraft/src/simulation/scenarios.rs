@@ -7,7 +7,7 @@ use crate::messages::{AddVoterRequest, Request};
 use crate::random::Random;
 use crate::{Input, Settings, VoterSet};
 
-const FOR_EVER_MS: u64 = u32::MAX as u64;
+pub const FOR_EVER_MS: u64 = u32::MAX as u64;
 
 fn cluster() -> Cluster {
     cluster_with_observers(0)
@@ -23,7 +23,7 @@ fn cluster_with_observers(observers: usize) -> Cluster {
 }
 
 /// Waits until a record is committed. Returns the leader and the waiting time in milliseconds.
-fn commit(cluster: &mut Cluster) -> (usize, u64) {
+pub fn commit(cluster: &mut Cluster) -> (usize, u64) {
     let (begin_ms, end) = (cluster.now_ms, cluster.invariants.end());
     while cluster.invariants.end() == end {
         assert!(cluster.now_ms < begin_ms + 60_000, "no record is committed");
@@ -66,7 +66,7 @@ fn a_leader_that_resigns_has_a_successor_at_once() {
     assert!(waiting_ms < 200, "{waiting_ms} ms");
 }
 
-fn until(cluster: &mut Cluster, is_reached: impl Fn(&mut Cluster) -> bool) {
+pub fn until(cluster: &mut Cluster, is_reached: impl Fn(&mut Cluster) -> bool) {
     let deadline_ms = cluster.now_ms + 60_000;
     while !is_reached(cluster) {
         assert!(cluster.now_ms < deadline_ms, "the cluster does not reach the next step");

@@ -37,11 +37,16 @@ enum Changes {
     DiskReplaced,
 }
 
+/// Time for which a node without a disk stays down. A request that was sent to the previous process does not arrive that late.
+const WIPE_MS: u64 = 700;
+
 /// The cluster of a schedule.
 struct Plan {
     nodes: usize,
     voters: usize,
     changes: Changes,
+    /// Whether voters return with an empty disk and their old identity. The number of voters does not fall then.
+    wipes: bool,
     /// Average time between two disturbances.
     pause_ms: u64,
     batches_max: usize,
@@ -51,13 +56,14 @@ impl Plan {
     fn new(random: &mut Random) -> Plan {
         let kinds = [Changes::Logged, Changes::Requested, Changes::DiskReplaced, Changes::Never];
         let changes = kinds[random.below(4) as usize];
+        let wipes = changes != Changes::DiskReplaced && random.below(3) == 0;
         if changes == Changes::Never {
-            return Plan { nodes: 3, voters: 3, changes, pause_ms: 300, batches_max: 1 };
+            return Plan { nodes: 3, voters: 3, changes, wipes, pause_ms: 300, batches_max: 1 };
         }
-        let voters_min = if changes == Changes::DiskReplaced { 3 } else { 1 };
+        let voters_min = if changes == Changes::DiskReplaced || wipes { 3 } else { 1 };
         let voters = (voters_min + random.below(6 - voters_min)) as usize;
         let nodes = (voters as u64 + random.below(3)).min(NODES_MAX) as usize;
-        Plan { nodes, voters, changes, pause_ms: 100 + random.below(400), batches_max: 1 + random.below(3) as usize }
+        Plan { nodes, voters, changes, wipes, pause_ms: 100 + random.below(400), batches_max: 1 + random.below(3) as usize }
     }
 
     fn node(&self, index: usize, now_ms: u64, seed: u64) -> Node {
@@ -71,6 +77,8 @@ impl Plan {
         let settings = Settings {
             retry_backoff_ms: 100,
             auto_join: self.joins(),
+            // In a storm, the first election rarely reaches all voters.
+            allows_missing_voters: !self.wipes && !self.joins(),
             ..Settings::new(voter(index as i32), configured, self.nodes)
         };
         Node::new(settings, disk, now_ms, seed)
@@ -116,6 +124,10 @@ impl Schedule {
     }
 
     fn run(&mut self) {
+        if (self.plan.wipes || self.plan.joins()) && self.below(4) > 0 {
+            // Time for the first election.
+            self.cluster.run_until(2_000);
+        }
         while self.cluster.now_ms < STORM_MS {
             let pause_ms = self.below(2 * self.plan.pause_ms as usize) as u64;
             self.cluster.run_until(self.cluster.now_ms + pause_ms);
@@ -128,7 +140,7 @@ impl Schedule {
     fn disturb(&mut self) {
         let node = self.below(self.plan.nodes);
         match self.below(12) {
-            _ if self.cluster.now_ms >= self.replace_ms && self.cluster.is_up[node] => {
+            _ if self.is_replacement_due() && self.cluster.is_up[node] => {
                 self.replace_ms = u64::MAX;
                 self.cluster.crash(node, 1_000);
                 self.cluster.nodes[node].replace_disk();
@@ -143,10 +155,23 @@ impl Schedule {
             6 | 7 if matches!(self.plan.changes, Changes::Logged | Changes::Requested) => self.change_voters(node),
             8 if self.cluster.is_up[node] => self.clean_log(node),
             9 if self.cluster.is_up[node] && self.below(4) == 0 => self.cluster.input(node, Input::Resign),
+            10 if self.plan.wipes && self.can_wipe(node) => self.cluster.wipe(node, WIPE_MS),
             _ => {
                 self.cluster.write();
             }
         }
+    }
+
+    /// The first election needs the disks from formatting.
+    fn is_replacement_due(&self) -> bool {
+        self.cluster.now_ms >= self.replace_ms && self.cluster.invariants.end() > 0
+    }
+
+    /// Whether a majority keeps its disks.
+    fn can_wipe(&self, node: usize) -> bool {
+        let is_blank = |other: &&Node| other.disk.load().election.is_none_or(|state| state.is_blank);
+        let blank = self.cluster.nodes.iter().filter(|other| other.id() != node as i32).filter(is_blank).count();
+        self.cluster.is_up[node] && 2 * (blank + 1) < self.plan.voters
     }
 
     /// Blocks some directions between nodes, or isolates a node.
@@ -179,7 +204,9 @@ impl Schedule {
         }
         let voter = voter(node as i32);
         let is_voter = self.cluster.nodes[leader].machine.voters().contains(&voter.key);
+        let voters_min = if self.plan.wipes { self.plan.voters } else { 0 };
         let request = match is_voter {
+            true if self.cluster.nodes[leader].machine.voters().len() <= voters_min => return,
             true => Request::RemoveVoter(voter.key),
             false => Request::AddVoter(AddVoterRequest { voter, ack_when_committed: true }),
         };
@@ -208,7 +235,7 @@ impl Schedule {
     /// Whether all nodes have a new committed record, and are voters if they join by themselves.
     fn has_recovered(&self, committed: i64) -> bool {
         let joins = self.plan.joins();
-        let has_recovered = |machine: &Machine| machine.high_watermark() > committed && (!joins || machine.is_voter());
+        let has_recovered = |machine: &Machine| machine.high_watermark() > committed && !machine.is_blank() && (!joins || machine.is_voter());
         self.cluster.nodes.iter().all(|node| has_recovered(&node.machine))
     }
 
@@ -283,4 +310,5 @@ finds! {
     a_fetch_before_the_flush_is_found: FetchesBeforeFlushing,
     voters_of_truncated_records_are_found: KeepsTruncatedVoters,
     a_vote_for_an_old_log_is_found: IgnoresCandidatesLog,
+    a_vote_of_an_empty_disk_is_found: VotesWhileBlank,
 }

@@ -15,7 +15,7 @@ use super::{ConfigFile, read_config};
 use crate::commands::HELP;
 use crate::feature_levels::{parse_level, parse_release};
 use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
-use crate::terminal::failure::Failure;
+use crate::terminal::failure::{Failure, say};
 use crate::terminal::progress::Work;
 
 const EXAMPLES: &str = "\
@@ -61,6 +61,10 @@ pub struct FormatArgs {
     add_scram: Vec<String>,
 }
 
+const SECOND_QUORUM: &str = "warning: with --standalone, this node starts a quorum of its own, but controller.quorum.bootstrap.servers names \
+     further controllers. Format them with --no-initial-controllers. If their quorum exists already, do not start this node: delete \
+     the new directories, and use --no-initial-controllers here too, or `yeoul server --replace` after a lost disk";
+
 /// Formats the directories and prints the same text as Kafka's tool.
 pub fn run(host: &Host, args: &FormatArgs, out: &mut impl Write) -> Result<(), Failure> {
     let config = read_config(&args.file.config)?;
@@ -80,6 +84,9 @@ pub fn run(host: &Host, args: &FormatArgs, out: &mut impl Write) -> Result<(), F
     })?;
     for line in lines(&done) {
         writeln!(out, "{line}")?;
+    }
+    if args.standalone && config.node.bootstrap_servers.len() > 1 && !done.formatted.is_empty() {
+        say(format_args!("{SECOND_QUORUM}"));
     }
     Ok(())
 }
@@ -157,7 +164,7 @@ fn listener_name(config: &BrokerConfig) -> String {
 }
 
 /// Returns this node's endpoints for the quorum. A listener on all interfaces becomes `localhost`.
-fn endpoints(config: &BrokerConfig) -> Vec<Endpoint> {
+pub(super) fn endpoints(config: &BrokerConfig) -> Vec<Endpoint> {
     let listeners = config.network.advertised_controllers.iter();
     let host = |host: &str| if host.is_empty() { "localhost".to_owned() } else { host.to_owned() };
     let endpoint = |listener: &::config::Listener| Endpoint {

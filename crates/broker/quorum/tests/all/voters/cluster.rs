@@ -44,6 +44,12 @@ pub struct History {
 }
 
 impl History {
+    /// Forgets all facts, because the operator has accepted a loss.
+    pub fn forget(&self) {
+        self.images.lock().expect("no panic").clear();
+        self.acknowledged.lock().expect("no panic").clear();
+    }
+
     pub async fn create_topic(&self, quorum: &Quorum, name: &str) -> Result<(), QuorumError> {
         quorum.change(|_, _| topic(name)).await?;
         self.acknowledged.lock().expect("no panic").push(name.to_owned());
@@ -105,7 +111,7 @@ pub fn address(id: usize) -> Address {
     Address { host: ip(id).to_string(), port: PORT }
 }
 
-fn endpoint(id: usize) -> Endpoint {
+pub fn endpoint(id: usize) -> Endpoint {
     Endpoint { name: listener::NAME.to_owned(), host: ip(id).to_string(), port: PORT }
 }
 
@@ -175,6 +181,31 @@ impl Cluster {
         let node = &mut self.nodes[id];
         node.disk = SimDisk::new();
         node.settings.directory_id = format_directory(&host(&node.disk, &self.random), id, 0, 1);
+    }
+
+    /// Gives a stopped voter an empty directory with its old identity.
+    pub fn wipe_disk(&mut self, id: usize) {
+        let voters = self.observer();
+        let node = &mut self.nodes[id];
+        node.disk = SimDisk::new();
+        let kraft_version = node.settings.voters.is_empty().into();
+        node.settings.directory_id = format_directory(&host(&node.disk, &self.random), id, voters, kraft_version);
+    }
+
+    /// Opens the log directory of a stopped node, as a command does. Returns `None` if the disk fails.
+    pub async fn open<T: Send + 'static>(
+        &self,
+        id: usize,
+        options: LogDirOptions,
+        work: impl FnOnce(Host, &LogDir) -> Option<T> + Send + 'static,
+    ) -> Option<T> {
+        let host = host(&self.nodes[id].disk, &self.random);
+        let done = spawn_blocking(move || {
+            let (log_dir, _) = LogDir::open(host.clone(), Path::new(DIR), options).ok()?;
+            let result = work(host, &log_dir);
+            log_dir.close().ok().and(result)
+        });
+        done.await.expect("no panic")
     }
 
     /// Lets all nodes keep only the records after their newest snapshot, and fetch in small parts.

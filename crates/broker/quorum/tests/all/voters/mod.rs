@@ -5,6 +5,7 @@
 mod cluster;
 #[path = "../../../examples/quorum_node/listener.rs"]
 mod listener;
+mod lost_disks;
 mod scenarios;
 mod voter_changes;
 

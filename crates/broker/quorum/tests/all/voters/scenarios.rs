@@ -19,7 +19,7 @@ use crate::voters::{listener, simulate};
 const OBSERVER: usize = 3;
 
 /// Starts three voters and the observer. Returns the leader and a follower.
-async fn started(cluster: &mut Cluster) -> (usize, usize) {
+pub async fn started(cluster: &mut Cluster) -> (usize, usize) {
     cluster.start_all().await;
     let leader = cluster.settle().await;
     (leader, (leader + 1) % 3)
@@ -50,7 +50,7 @@ fn an_observer_follows_a_single_voter() {
 }
 
 /// Isolates the leader, and lets it append topics that it cannot commit.
-async fn append_in_vain(cluster: &Cluster, leader: usize, topics: u64) {
+pub async fn append_in_vain(cluster: &Cluster, leader: usize, topics: u64) {
     cluster.isolate(leader, true);
     let quorum = cluster.quorum(leader);
     let many = (0..topics).flat_map(|number| topic(&format!("lost-{number}")).0).collect();
@@ -229,6 +229,7 @@ fn decided_changes_keep_their_offsets_when_a_voter_is_updated() {
 fn a_voter_of_another_cluster_neither_follows_nor_disturbs_the_quorum() {
     simulate(11, 3, 0, async |cluster| {
         let cluster_id = std::mem::replace(&mut cluster.nodes[0].network.cluster_id, "other".to_owned());
+        cluster.nodes[1].settings.allows_missing_voters = true;
         cluster.start_all().await;
         let leader = cluster.leader().await;
         pause(10_000).await;
@@ -256,6 +257,7 @@ fn a_voter_that_cannot_store_its_vote_does_not_help_to_elect_a_leader() {
     simulate(13, 3, 0, async |cluster| {
         cluster.nodes[0].disk.fail_writes("quorum-state", ErrorKind::StorageFull);
         for id in 0..2 {
+            cluster.nodes[id].settings.allows_missing_voters = true;
             cluster.start(id).await.expect("free space in the journal");
         }
         pause(10_000).await;

@@ -22,7 +22,8 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// Makes a controller a voter, and waits for the replicas of a broker. `endpoints` are the advertised controller listeners.
 pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
-    if broker.node.config().node.roles.controller && broker.node.quorum.voter_status().get() == VoterStatus::Observer {
+    let status = broker.node.quorum.voter_status().wait_for(|status| *status != VoterStatus::Blank).await;
+    if broker.node.config().node.roles.controller && status == Ok(VoterStatus::Observer) {
         become_voter(&broker, &endpoints).await;
     }
     let (id, leaderless) = (broker.node.id, wait_for_replicas(&broker).await.leaderless);

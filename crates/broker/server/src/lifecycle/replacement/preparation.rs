@@ -16,7 +16,7 @@ use protocol::Uuid;
 use quorum::{
     Address, CommittedImage, Formatting, MetadataListener, Quorum, QuorumNetwork, QuorumSettings, VerifyError,
 };
-use storage::LogDir;
+use storage::{LogDir, LogDirOptions};
 use storage::files::names;
 use tokio::time::{Instant, sleep};
 
@@ -24,7 +24,7 @@ use super::rules::{self, Obstacle};
 use super::{REQUEST_TIMEOUT, RETRY, Replacement, survey};
 use crate::ServerOptions;
 use crate::log_dirs::log_settings;
-use crate::membership::voters::cluster_id_at;
+use crate::membership::voters::{cluster_at, cluster_id_at};
 use crate::node::StartError;
 use crate::node::memory::MemoryShares;
 
@@ -70,9 +70,37 @@ impl Preparation<'_> {
         Ok(())
     }
 
+    /// Sets an unusable metadata log aside, if another controller leads the cluster. The partitions stay. The node then starts blank.
+    pub(crate) async fn set_metadata_log_aside(&self, reason: &StartError) -> Result<(), StartError> {
+        let node = &self.config.node;
+        tracing::warn!(%reason, "replacing node {}: looking for an active controller, to copy its metadata log", node.id);
+        let loaded = quorum::load_directories(self.host, &node.log_dirs, &node.metadata_log_dir, node.id)?;
+        let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
+        let servers = self.network().servers_to_ask(&QuorumSettings::of(self.config, Uuid::ZERO));
+        self.retry(|| self.find_leader(&servers, &cluster_id)).await?;
+        let options = LogDirOptions { sets_metadata_log_aside: true, ..self.log_dir_options() };
+        storage::recover(self.host.clone(), &node.metadata_log_dir, options)?;
+        Ok(())
+    }
+
+    async fn find_leader(&self, servers: &[Address], cluster_id: &str) -> Result<(), Obstacle> {
+        let clusters = join_all(servers.iter().map(|address| cluster_at(address, self.client_options()))).await;
+        let mut leaders = clusters.iter().flatten().filter(|it| it.cluster_id == cluster_id).map(|it| it.controller_id);
+        leaders.any(|id| id >= 0 && id != self.config.node.id).then_some(()).ok_or(Obstacle::NoLeader)
+    }
+
+    fn network(&self) -> QuorumNetwork {
+        QuorumNetwork::of(self.config, String::new(), Arc::clone(self.sockets), self.security.clone())
+    }
+
+    fn log_dir_options(&self) -> LogDirOptions {
+        let memory = MemoryShares::of(host::memory_bytes());
+        log_settings::of_directory(self.config, self.options.destage, &self.options.log_dirs, memory)
+    }
+
     /// Learns the cluster id from the other controllers.
     async fn find_cluster(&self) -> Result<QuorumNetwork, StartError> {
-        let network = QuorumNetwork::of(self.config, String::new(), Arc::clone(self.sockets), self.security.clone());
+        let network = self.network();
         let bootstrap_servers = network.servers_to_ask(&QuorumSettings::of(self.config, Uuid::ZERO));
         let cluster_id = self.retry(|| self.cluster_id(&bootstrap_servers)).await?;
         Ok(QuorumNetwork { cluster_id, bootstrap_servers, endpoints: Vec::new(), ..network })
@@ -86,9 +114,7 @@ impl Preparation<'_> {
     }
 
     async fn copy_metadata(&self, network: QuorumNetwork, remaining: &[Uuid]) -> Result<(), StartError> {
-        let memory = MemoryShares::of(host::memory_bytes());
-        let options = log_settings::of_directory(self.config, self.options.destage, &self.options.log_dirs, memory);
-        let (log_dir, _) = LogDir::open(self.host.clone(), &self.config.node.metadata_log_dir, options)?;
+        let (log_dir, _) = LogDir::open(self.host.clone(), &self.config.node.metadata_log_dir, self.log_dir_options())?;
         let observed = self.observe(Arc::clone(&log_dir), network, remaining).await;
         quorum::spawn_blocking(move || log_dir.close()).await.map_err(|error| self.refusal(&error))??;
         observed

@@ -14,7 +14,10 @@ const NAMED_MAX: usize = 5;
 /// The reason why a replacement cannot continue.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub(super) enum Obstacle {
-    #[error("no active controller responds. Check the addresses of the controllers, and that a majority of them runs")]
+    #[error(
+        "no active controller responds. Check the addresses of the controllers, and that a majority of them runs. If half or more \
+         of them have lost their metadata log for good, see `yeoul storage recover-quorum --help`"
+    )]
     NoLeader,
     #[error("the controllers in the settings belong to different clusters. Correct their addresses")]
     SeveralClusters,

@@ -1,5 +1,6 @@
 //! Nodes join and leave a cluster. Time, disks and the network are simulated.
 
+mod lost_metadata;
 mod replicas;
 mod transactions;
 

@@ -37,7 +37,7 @@ impl Cluster<'_> {
     pub(super) fn damage_segment(&mut self, index: usize, duration: Duration) {
         let id = self.nodes[index].id;
         if self.can_lose_disk()
-            && self.layout.is_replaceable(id, false)
+            && self.layout.is_replaceable(id)
             && self.flip_bit(index, names::LOG, Event::DamagedSegment)
         {
             self.clients.damaged.set(Some(id));

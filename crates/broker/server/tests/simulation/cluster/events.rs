@@ -18,6 +18,7 @@ pub enum Event {
     RemovedVoter,
     SwappedVoter,
     AutomaticReplacement,
+    WipedController,
     ClockSkew,
     CommittedOffsets,
     AbortedOffsets,

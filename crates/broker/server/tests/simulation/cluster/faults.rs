@@ -200,13 +200,17 @@ impl Cluster<'_> {
     pub(super) fn replace(&mut self, index: usize, until: Duration) {
         self.lose_power(index, until);
         let can_lose_disk = self.can_lose_disk();
+        // The first election needs all initial voters.
+        let keeps_identity = !self.nodes.iter().any(|node| node.has_served) || self.below(2) == 0;
         let (layout, node) = (self.layout, &mut self.nodes[index]);
         // `--replace` rejects a node that the cluster does not know, and it would make a leaving node a voter again.
         let formats_itself = node.has_served && layout.changes.leaving != Some(node.id) && self.random.below(2) == 0;
-        if layout.is_replaceable(node.id, formats_itself) && can_lose_disk {
+        if layout.is_replaceable(node.id) && can_lose_disk {
             self.has_lost_disk = true;
-            info!(node = node.id, formats_itself, "a machine with an empty disk replaces the node");
-            let voters = (!formats_itself).then(|| layout.voters(node.id, false));
+            info!(node = node.id, formats_itself, keeps_identity, "a machine with an empty disk replaces the node");
+            let voters = (!formats_itself).then(|| layout.voters(node.id, keeps_identity));
+            let is_wiped_voter = !formats_itself && keeps_identity && layout.is_controller(node.id);
+            self.clients.events.add_if(is_wiped_voter, Event::WipedController);
             *node = Node::new(self.clients, node.config.clone(), voters, &self.network, self.random.next_u64());
             node.down_until = until;
             self.clients.disks.borrow_mut().insert(node.id, node.disk.clone());

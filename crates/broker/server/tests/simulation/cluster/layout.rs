@@ -133,13 +133,13 @@ impl Layout {
         1..=*self.brokers.end()
     }
 
-    /// A voter from the settings needs `--replace`, because it would otherwise vote with an empty log. A logged voter returns as an observer.
-    pub fn is_replaceable(&self, id: i32, formats_itself: bool) -> bool {
-        let has_spare_voter = (self.has_logged_voters || formats_itself) && *self.controllers.end() >= VOTERS_MIN;
+    /// Whether the cluster survives the loss of this node's disk.
+    pub fn is_replaceable(&self, id: i32) -> bool {
+        let has_spare_voter = *self.controllers.end() >= VOTERS_MIN;
         !self.changes.reduces_redundancy && (!self.is_controller(id) || has_spare_voter)
     }
 
-    /// Returns the voters for formatting a node. `is_initial` is false for a replacement.
+    /// Returns the voters for formatting a node. Without `is_initial`, a logged voter gets a new identity.
     pub fn voters(&self, id: i32, is_initial: bool) -> VoterSet {
         let voter = |id| InitialVoter { id, directory_id: Uuid([id as u8; 16]), endpoint: controller_endpoint(id) };
         match (self.has_logged_voters, is_initial && self.controllers.contains(&id)) {
