@@ -6,15 +6,16 @@ use std::sync::Arc;
 use host::Disk;
 use kraft::{ElectionState, Machine, ReplicaKey};
 use protocol::Uuid;
-use storage::files::{FileError, load_whole, remove_if_there, store_whole};
 use storage::files::quorum_state::{self, QuorumState, StateVersion};
+use storage::files::{FileError, load_whole, remove_if_there, store_whole};
 
 use crate::QuorumError;
 use crate::shared::Shared;
 
 /// The name of the marker. Apache Kafka ignores the file.
 const BLANK: &str = "yeoul.blank";
-const BLANK_TEXT: &str = "This controller does not vote until it has copied the metadata log. Do not delete this file.\n";
+const BLANK_TEXT: &str =
+    "This controller does not vote until it has copied the metadata log. Do not delete this file.\n";
 
 /// Whether the directory of the log has the marker.
 pub(crate) fn is_blank(disk: &dyn Disk, dir: &Path) -> Result<bool, QuorumError> {

@@ -110,7 +110,10 @@ impl QuorumError {
         match self {
             QuorumError::Storage(error) => is_damage(error),
             QuorumError::File(error) => matches!(**error, FileError::Malformed { .. }),
-            error => matches!(error, QuorumError::Damaged { .. } | QuorumError::Gap { .. } | QuorumError::Contradicted { .. }),
+            error => matches!(
+                error,
+                QuorumError::Damaged { .. } | QuorumError::Gap { .. } | QuorumError::Contradicted { .. }
+            ),
         }
     }
 

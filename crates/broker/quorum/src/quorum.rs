@@ -217,7 +217,8 @@ impl Quorum {
     /// Only if the quorum has [ended](Quorum::ended).
     pub async fn other_voters(&self) -> Result<OtherVoters, QuorumError> {
         let Shared { network, settings, .. } = &*self.shared;
-        let inspected = self.inspect(|machine| (machine.voters().clone(), machine.is_voter() && machine.needs_all_voters()));
+        let inspected =
+            self.inspect(|machine| (machine.voters().clone(), machine.is_voter() && machine.needs_all_voters()));
         let (voters, are_all_needed) = inspected.await?;
         if voters.is_empty() {
             let nodes: Vec<_> = network.bootstrap_servers.iter().map(|address| (None, address.clone())).collect();

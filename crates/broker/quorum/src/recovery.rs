@@ -10,7 +10,7 @@ use host::Host;
 use kraft::Content;
 use metadata::{Image, Loader, ProducerIds};
 use protocol::Uuid;
-use protocol::messages::{MetadataRecord, PartitionRecord, ProducerIdsRecord};
+use protocol::messages::{BrokerRegistrationChangeRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord};
 use protocol::records::control_batch;
 use storage::files::quorum_state::{QuorumState, StateVersion};
 use storage::{AppendInfo, Log, LogDir, Origin, TopicIdPartition};
@@ -58,7 +58,9 @@ impl Survivor {
         loaded.applied.read(&log, log.log_end_offset(), |_| Ok(()))?;
         if loaded.applied.is_empty() {
             let dir = log.dir().display();
-            return Err(QuorumError::Voters(format!("the metadata log {dir} is empty. Use a node that has kept its log")));
+            return Err(QuorumError::Voters(format!(
+                "the metadata log {dir} is empty. Use a node that has kept its log"
+            )));
         }
         let known_epoch = loaded.log.election.unwrap_or_default().epoch.max(loaded.applied.epoch);
         Ok(Survivor {
@@ -88,7 +90,7 @@ impl Survivor {
         changes.activate(self.metadata.clone(), self.end_offset, true);
         // The next leader would abort an open transaction together with these records.
         changes.decide_first(now_ms, None, Vec::new)?;
-        for records in skip_lost_numbers(self.image()).chunks(CHANGE_RECORDS_MAX) {
+        for records in recovery_records(self.image(), *node_id).chunks(CHANGE_RECORDS_MAX) {
             changes.decide(now_ms, None, |_, _| (records.to_vec(), ()))?;
         }
         while let Some(NextContent::Records(batch, _)) = changes.take().map(|next| next.content) {
@@ -113,15 +115,48 @@ impl Survivor {
     }
 }
 
-/// Returns the records that raise all epochs of partitions, and the next producer id, above those that lost records may have had.
-fn skip_lost_numbers(image: &Image) -> Vec<MetadataRecord> {
-    let raise = |record: PartitionRecord| PartitionRecord {
+/// Returns the records that end all sessions and leaderships, and skip the numbers that lost records may have used.
+fn recovery_records(image: &Image, node_id: i32) -> Vec<MetadataRecord> {
+    let fences = image.cluster.brokers().filter(|broker| !broker.fenced).map(|broker| {
+        let (broker_id, broker_epoch) = (broker.broker_id, broker.broker_epoch);
+        BrokerRegistrationChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into()
+    });
+    let partitions =
+        image.topics.iter().flat_map(|topic| topic.partitions().map(|(number, it)| it.to_record(topic.id, number)));
+    let partitions = partitions.map(|record| without_leader(record, node_id, image.features.elr_enabled()).into());
+    let ProducerIds { broker_id, broker_epoch, next_producer_id } = image.producer_ids;
+    let ids = ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: next_producer_id + PRODUCER_ID_STEP };
+    fences.chain(partitions).chain([ids.into()]).collect()
+}
+
+/// Lets the first in-sync replica that returns lead. Otherwise it would leave the ISR at its start, and only the lost brokers would remain.
+fn without_leader(mut record: PartitionRecord, node_id: i32, has_elr: bool) -> PartitionRecord {
+    if has_elr {
+        record.eligible_leader_replicas.get_or_insert_default().append(&mut record.isr);
+    } else if record.isr.contains(&node_id) {
+        record.isr = vec![node_id];
+    }
+    PartitionRecord {
+        leader: -1,
         leader_epoch: record.leader_epoch.saturating_add(PARTITION_EPOCH_STEP),
         partition_epoch: record.partition_epoch.saturating_add(PARTITION_EPOCH_STEP),
         ..record
-    };
-    let partitions = image.topics.iter().flat_map(|topic| topic.partitions().map(|(number, it)| it.to_record(topic.id, number)));
-    let ProducerIds { broker_id, broker_epoch, next_producer_id } = image.producer_ids;
-    let ids = ProducerIdsRecord { broker_id, broker_epoch, next_producer_id: next_producer_id + PRODUCER_ID_STEP };
-    partitions.map(|record| raise(record).into()).chain([ids.into()]).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_surviving_in_sync_replica_stays_eligible_without_the_lost_brokers() {
+        let recovered = |node_id, has_elr| {
+            let before = PartitionRecord { leader: 1, isr: vec![1, 2], ..Default::default() };
+            let after = without_leader(before, node_id, has_elr);
+            (after.leader, after.isr, after.eligible_leader_replicas)
+        };
+        assert_eq!(recovered(2, true), (-1, vec![], Some(vec![1, 2])));
+        assert_eq!(recovered(2, false), (-1, vec![2], None));
+        assert_eq!(recovered(3, false), (-1, vec![1, 2], None));
+    }
 }

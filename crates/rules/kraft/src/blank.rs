@@ -48,7 +48,9 @@ impl Machine {
     /// Notes that the leader has no further records. The leader is its own first witness.
     pub(crate) fn log_end_reached(&mut self) {
         let seeks_log_end = self.seeks_log_end();
-        if let (Role::Follower(follower), Some(leader_id), true) = (&mut self.role, self.election.leader_id, seeks_log_end) {
+        if let (Role::Follower(follower), Some(leader_id), true) =
+            (&mut self.role, self.election.leader_id, seeks_log_end)
+        {
             follower.witnesses = Some(BTreeSet::new());
             self.add_witness(leader_id);
         }

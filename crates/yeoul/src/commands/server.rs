@@ -148,7 +148,8 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
-    let has_peers = config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller;
+    let has_peers =
+        config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller;
     let is_standalone = args.file.is_none();
     if is_standalone && !args.replace {
         format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())

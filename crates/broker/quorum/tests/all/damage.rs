@@ -44,7 +44,11 @@ async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format
     let damaged = start(host(&disk, 2)).await.err().expect("the checksum is wrong");
     let gap = QuorumError::Gap { dir: DIR.into(), start: 5, end: 9, snapshot: 0 };
     for message in [damaged, gap].map(|error| error.to_string()) {
-        assert!(message.contains("start this node with --replace") && message.contains("Do not format it or restore a backup"), "{message}");
+        assert!(
+            message.contains("start this node with --replace")
+                && message.contains("Do not format it or restore a backup"),
+            "{message}"
+        );
         assert!(message.contains("If this node is the only controller, keep all files"), "{message}");
     }
 }

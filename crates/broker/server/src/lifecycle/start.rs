@@ -69,7 +69,8 @@ impl Server {
         let start = || Server::start_node(host.clone(), Arc::clone(&sockets), config.clone(), options.clone());
         let Some(replacement) = options.replacement else { return start().await };
         let security = Outgoing::new(&config).map_err(StartError::Join)?.security(Route::Controller);
-        let preparation = Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement };
+        let preparation =
+            Preparation { host: &host, sockets: &sockets, security, config: &config, options: &options, replacement };
         preparation.run().await?;
         match start().await {
             Err(error) if error.needs_new_metadata_log() => preparation.set_metadata_log_aside(&error).await?,
@@ -138,7 +139,8 @@ impl Server {
             let directories = Arc::clone(directories);
             let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
         }
-        self.membership_tasks.spawn(voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir)));
+        self.membership_tasks
+            .spawn(voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir)));
         connection_limits::follow(node, self.network.bounds()).await;
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());

@@ -91,8 +91,12 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
         let mut pause = OBSERVER_QUIET;
         while timeout(pause, status.wait_for(votes)).await.is_err() {
             let hint = match status.get() {
-                VoterStatus::Blank => "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses",
-                _ => "add it with `yeoul metadata-quorum add-controller`. If it replaces a failed controller, restart it with --replace",
+                VoterStatus::Blank => {
+                    "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses"
+                }
+                _ => {
+                    "add it with `yeoul metadata-quorum add-controller`. If it replaces a failed controller, restart it with --replace"
+                }
             };
             tracing::warn!(
                 hint,
@@ -162,7 +166,11 @@ mod tests {
 
     fn diagnosis(cluster_ids: [Option<&str>; 2]) -> Result<String, String> {
         let nodes = [2, 3].map(|id| (Some(id), Address { host: format!("host{id}"), port: 9093 })).into();
-        diagnose("ours", &OtherVoters { nodes, failures_max: 1, are_all_needed: false }, &cluster_ids.map(|id| id.map(str::to_owned)))
+        diagnose(
+            "ours",
+            &OtherVoters { nodes, failures_max: 1, are_all_needed: false },
+            &cluster_ids.map(|id| id.map(str::to_owned)),
+        )
     }
 
     #[test]
@@ -179,7 +187,9 @@ mod tests {
     fn a_voter_with_an_empty_log_names_the_missing_voters_and_the_flag() {
         let nodes = vec![(Some(2), Address { host: "host2".to_owned(), port: 9093 })];
         let status = diagnose("ours", &OtherVoters { nodes, failures_max: 0, are_all_needed: true }, &[None]).unwrap();
-        assert!(status.contains("node 2 at host2:9093 does not respond. Only in a new cluster, --allow-missing-voters"));
+        assert!(
+            status.contains("node 2 at host2:9093 does not respond. Only in a new cluster, --allow-missing-voters")
+        );
     }
 
     #[test]

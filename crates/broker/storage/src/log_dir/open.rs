@@ -124,7 +124,9 @@ impl LogDir {
             report.had_journal = true;
             report.journal_bytes = bytes;
             report.lost_records = lost_records;
-            let is_kept = |entry: &ReadEntry| !(self.context.options.sets_metadata_log_aside && entry.log.topic_id == Uuid::METADATA_TOPIC_ID);
+            let is_kept = |entry: &ReadEntry| {
+                !(self.context.options.sets_metadata_log_aside && entry.log.topic_id == Uuid::METADATA_TOPIC_ID)
+            };
             entries.into_iter().filter(is_kept).for_each(|entry| replays.add(entry));
         }
         let recovery_points = self.load_offsets(offset_checkpoint::RECOVERY_POINT)?;
@@ -244,7 +246,11 @@ impl LogDir {
         let known = names::partition_in(name).map(|(topic, number)| TopicPartition::new(topic, number));
         let Some(partition) = known.filter(|partition| !opening.journaled.contains(partition)) else {
             let is_metadata = name == names::METADATA_DIR;
-            return Err(if is_metadata { StorageError::Unopened { dir, reason: error.to_string().into() } } else { error });
+            return Err(if is_metadata {
+                StorageError::Unopened { dir, reason: error.to_string().into() }
+            } else {
+                error
+            });
         };
         let disk = &*self.context.host.disk;
         let log = UnopenedLog {

@@ -99,7 +99,15 @@ impl LogImage {
             voters.extend(header.voters.clone().map(|voters| (header.end_offset - 1, voters)));
         }
         let snapshots = self.snapshots.iter().map(|snapshot| snapshot.id).collect();
-        Loaded { election, start_offset: self.start, end_offset: self.end(), stored_high_watermark: 0, epochs, snapshots, voters }
+        Loaded {
+            election,
+            start_offset: self.start,
+            end_offset: self.end(),
+            stored_high_watermark: 0,
+            epochs,
+            snapshots,
+            voters,
+        }
     }
 }
 

@@ -110,7 +110,8 @@ impl State {
             Rc::new(node)
         };
         let nodes = (0..3).map(node).collect();
-        State { nodes, requests: Vec::new(), answer: None, invariants: Rc::default(), crashes: 0, wipes: 0 }.after(Step::Expire(0, 1))
+        State { nodes, requests: Vec::new(), answer: None, invariants: Rc::default(), crashes: 0, wipes: 0 }
+            .after(Step::Expire(0, 1))
     }
 
     /// A cluster whose voters all have the first record of epoch 1, and know that it is committed.
@@ -228,7 +229,8 @@ impl State {
     /// Lets one node decide on a pre-vote. The third one rejects it, so that the pre-election ends at once. An empty log needs both.
     fn hold_pre_election(&mut self, node: usize, other: usize) {
         let asks_one = !self.nodes[node].machine.needs_all_voters();
-        let is_rejected = |envelope: &mut Rc<Envelope>| envelope.is_pre_vote() && envelope.receiver != other && asks_one;
+        let is_rejected =
+            |envelope: &mut Rc<Envelope>| envelope.is_pre_vote() && envelope.receiver != other && asks_one;
         let rejected: Vec<_> = self.requests.extract_if(.., is_rejected).collect();
         self.deliver_pre_votes();
         let (error, epoch, body) =

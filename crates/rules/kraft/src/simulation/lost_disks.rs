@@ -6,9 +6,9 @@ use super::cluster::{Cluster, Weather};
 use super::disk::Disk;
 use super::node::{Node, configured_voters, voter};
 use super::scenarios::{FOR_EVER_MS, commit, until};
-use crate::{Input, Settings};
 use crate::fault::Fault;
 use crate::random::Random;
+use crate::{Input, Settings};
 
 fn cluster(voters: usize, seed: u64) -> Cluster {
     let create = |index, now_ms, seed| {

@@ -78,6 +78,11 @@ impl Node {
         self.incarnation += 1;
     }
 
+    /// Whether the node is blank, or would be blank after a restart.
+    pub fn is_blank(&self) -> bool {
+        self.disk.load().election.is_none_or(|state| state.is_blank)
+    }
+
     pub fn id(&self) -> i32 {
         self.settings.node.key.id
     }

@@ -63,7 +63,14 @@ impl Plan {
         let voters_min = if changes == Changes::DiskReplaced || wipes { 3 } else { 1 };
         let voters = (voters_min + random.below(6 - voters_min)) as usize;
         let nodes = (voters as u64 + random.below(3)).min(NODES_MAX) as usize;
-        Plan { nodes, voters, changes, wipes, pause_ms: 100 + random.below(400), batches_max: 1 + random.below(3) as usize }
+        Plan {
+            nodes,
+            voters,
+            changes,
+            wipes,
+            pause_ms: 100 + random.below(400),
+            batches_max: 1 + random.below(3) as usize,
+        }
     }
 
     fn node(&self, index: usize, now_ms: u64, seed: u64) -> Node {
@@ -169,8 +176,7 @@ impl Schedule {
 
     /// Whether a majority keeps its disks.
     fn can_wipe(&self, node: usize) -> bool {
-        let is_blank = |other: &&Node| other.disk.load().election.is_none_or(|state| state.is_blank);
-        let blank = self.cluster.nodes.iter().filter(|other| other.id() != node as i32).filter(is_blank).count();
+        let blank = self.cluster.nodes.iter().filter(|other| other.id() != node as i32 && other.is_blank()).count();
         self.cluster.is_up[node] && 2 * (blank + 1) < self.plan.voters
     }
 
@@ -205,7 +211,10 @@ impl Schedule {
         let voter = voter(node as i32);
         let is_voter = self.cluster.nodes[leader].machine.voters().contains(&voter.key);
         let voters_min = if self.plan.wipes { self.plan.voters } else { 0 };
+        // Only this check of the shell keeps a blank voter from becoming necessary for the majority.
+        let has_blank = self.cluster.nodes.iter().any(Node::is_blank);
         let request = match is_voter {
+            true if has_blank && self.cluster.nodes[leader].machine.check_removal(&voter.key).is_err() => return,
             true if self.cluster.nodes[leader].machine.voters().len() <= voters_min => return,
             true => Request::RemoveVoter(voter.key),
             false => Request::AddVoter(AddVoterRequest { voter, ack_when_committed: true }),
@@ -235,7 +244,9 @@ impl Schedule {
     /// Whether all nodes have a new committed record, and are voters if they join by themselves.
     fn has_recovered(&self, committed: i64) -> bool {
         let joins = self.plan.joins();
-        let has_recovered = |machine: &Machine| machine.high_watermark() > committed && !machine.is_blank() && (!joins || machine.is_voter());
+        let has_recovered = |machine: &Machine| {
+            machine.high_watermark() > committed && !machine.is_blank() && (!joins || machine.is_voter())
+        };
         self.cluster.nodes.iter().all(|node| has_recovered(&node.machine))
     }
 

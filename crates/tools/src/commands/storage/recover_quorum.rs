@@ -59,14 +59,19 @@ pub fn run(host: &Host, args: &RecoverQuorumArgs, out: &mut impl Write) -> Resul
         table.add([json!(id), json!(last_epoch), json!(end_offset), json!(voters), json!(topics), json!(args.execute)]);
         return Ok(write!(out, "{}", table.show(Output::Json))?);
     }
-    writeln!(out, "Metadata log of node {id}: last epoch {last_epoch}, end offset {end_offset}, voters {voters:?}, topics: {topics}")?;
+    writeln!(
+        out,
+        "Metadata log of node {id}: last epoch {last_epoch}, end offset {end_offset}, voters {voters:?}, topics: {topics}"
+    )?;
     match args.execute {
         true => writeln!(
             out,
             "Node {id} is now the only voter of a dynamic quorum, in epoch {new_epoch}.\n\
              Start it and the brokers. Then start each other controller with `yeoul server --replace`."
         )?,
-        false => writeln!(out, "The quorum is unchanged. With --execute, node {id} becomes the only voter.\n\n{STEPS}")?,
+        false => {
+            writeln!(out, "The quorum is unchanged. With --execute, node {id} becomes the only voter.\n\n{STEPS}")?
+        }
     }
     Ok(())
 }
@@ -76,12 +81,13 @@ fn recover(host: &Host, config: &BrokerConfig, executes: bool) -> Result<Survivo
     let loaded = quorum::load_directories(host, &[], path, node_id).map_err(Failure::failed)?;
     let directory_id = loaded.directories.first().map(|directory| directory.directory_id).unwrap_or_default();
     let (log_dir, _) = LogDir::open(host.clone(), path, LogDirOptions::default()).map_err(Failure::failed)?;
-    let recovered = Survivor::load(host.clone(), &log_dir, QuorumSettings::of(config, directory_id)).and_then(|survivor| {
-        if executes {
-            survivor.become_only_voter(&endpoints(config))?;
-        }
-        Ok(survivor)
-    });
+    let recovered =
+        Survivor::load(host.clone(), &log_dir, QuorumSettings::of(config, directory_id)).and_then(|survivor| {
+            if executes {
+                survivor.become_only_voter(&endpoints(config))?;
+            }
+            Ok(survivor)
+        });
     let closed = log_dir.close().map_err(Failure::failed);
     recovered.map_err(Failure::failed).and_then(|survivor| closed.map(|()| survivor))
 }

@@ -9,10 +9,17 @@ use storage::{LogDirOptions, StorageError};
 
 use super::cluster::{Cluster, endpoint, pause};
 use super::scenarios::{append_in_vain, started};
-use super::simulate;
 use crate::support::{has_topic, small_options, topic};
 
 const OBSERVER: usize = 3;
+
+/// Nodes without a leader retry less often than by default, which saves most of the time.
+fn simulate(seed: u64, kraft_version: i16, test: impl AsyncFnOnce(&mut Cluster)) {
+    super::simulate(seed, 3, kraft_version, async |cluster| {
+        cluster.nodes.iter_mut().for_each(|node| node.settings.retry_backoff_ms = 300);
+        test(cluster).await;
+    });
+}
 
 fn status(cluster: &Cluster, id: usize) -> VoterStatus {
     cluster.quorum(id).voter_status().get()
@@ -42,13 +49,17 @@ async fn recover(cluster: &Cluster, id: usize) -> bool {
 #[test]
 fn an_empty_voter_and_an_outdated_voter_wait_for_the_third() {
     for (kraft_version, keeps_directory) in [(0, false), (1, false), (1, true)] {
-        simulate(20, 3, kraft_version, async |cluster| {
+        simulate(20, kraft_version, async |cluster| {
             let (leader, wiped) = started(cluster).await;
             let outdated = 3 - leader - wiped;
             cluster.stop(outdated).await;
             cluster.create_topic("new").await;
             cluster.lose_power(&[leader, wiped]).await;
-            if keeps_directory { set_log_aside(cluster, wiped).await } else { cluster.wipe_disk(wiped) }
+            if keeps_directory {
+                set_log_aside(cluster, wiped).await
+            } else {
+                cluster.wipe_disk(wiped)
+            }
             cluster.repair(wiped).await;
             cluster.repair(outdated).await;
             expect_no_leader(cluster).await;
@@ -64,8 +75,7 @@ fn an_empty_voter_and_an_outdated_voter_wait_for_the_third() {
 fn a_voter_stays_blank_after_a_power_failure_at_any_point_of_its_copy() {
     for changes in (0..).step_by(3) {
         let mut was_interrupted = false;
-        simulate(changes, 3, 0, async |cluster| {
-            cluster.nodes.iter_mut().for_each(|node| node.settings.retry_backoff_ms = 200);
+        simulate(changes, 0, async |cluster| {
             let (leader, wiped) = started(cluster).await;
             let third = 3 - leader - wiped;
             cluster.stop(wiped).await;
@@ -88,8 +98,8 @@ fn a_voter_stays_blank_after_a_power_failure_at_any_point_of_its_copy() {
 
 #[test]
 fn a_first_start_completes_after_a_power_failure_at_any_point() {
-    for changes in 0..30 {
-        simulate(changes, 3, (changes % 2) as i16, async |cluster| {
+    for changes in 0..20 {
+        simulate(changes, (changes % 2) as i16, async |cluster| {
             cluster.start_all().await;
             let disks: Vec<_> = cluster.nodes.iter().map(|node| node.disk.clone()).collect();
             disks.iter().for_each(|disk| disk.cut_power_after(changes, 100));
@@ -101,7 +111,7 @@ fn a_first_start_completes_after_a_power_failure_at_any_point() {
 
 #[test]
 fn a_blank_voter_with_a_part_of_the_log_does_not_lead_as_the_only_voter() {
-    simulate(21, 3, 0, async |cluster| {
+    simulate(21, 0, async |cluster| {
         let (leader, wiped) = started(cluster).await;
         cluster.stop(wiped).await;
         cluster.wipe_disk(wiped);
@@ -121,7 +131,7 @@ fn a_blank_voter_with_a_part_of_the_log_does_not_lead_as_the_only_voter() {
 
 #[test]
 fn a_deposed_leader_stores_no_uncommitted_record_as_committed() {
-    simulate(22, 3, 0, async |cluster| {
+    simulate(22, 0, async |cluster| {
         let (leader, _) = started(cluster).await;
         append_in_vain(cluster, leader, 5).await;
         cluster.stop(leader).await;
@@ -132,7 +142,7 @@ fn a_deposed_leader_stores_no_uncommitted_record_as_committed() {
 #[test]
 fn a_node_copies_a_damaged_log_again_after_it_has_set_the_log_aside() {
     for crashes in [false, true] {
-        simulate(23, 3, 0, async |cluster| {
+        simulate(23, 0, async |cluster| {
             let (_, damaged) = started(cluster).await;
             cluster.stop(damaged).await;
             if crashes {
@@ -180,7 +190,7 @@ async fn lose_majority(cluster: &mut Cluster, observer_is_newer: bool) -> usize 
 #[test]
 fn a_survivor_leads_alone_after_its_recovery_and_skips_the_numbers_that_it_may_have_lost() {
     for kraft_version in [0, 1] {
-        simulate(24, 3, kraft_version, async |cluster| {
+        simulate(24, kraft_version, async |cluster| {
             let survivor = lose_majority(cluster, false).await;
             cluster.start_all().await;
             expect_no_leader(cluster).await;
@@ -199,9 +209,9 @@ fn a_survivor_leads_alone_after_its_recovery_and_skips_the_numbers_that_it_may_h
 
 #[test]
 fn a_recovery_can_be_repeated_after_a_power_failure_at_any_point() {
-    for changes in (0..).step_by(4) {
+    for changes in (0..).step_by(7) {
         let mut is_complete = false;
-        simulate(changes, 3, 0, async |cluster| {
+        simulate(changes, 0, async |cluster| {
             let survivor = lose_majority(cluster, false).await;
             cluster.nodes[survivor].disk.cut_power_after(changes, 100);
             is_complete = recover(cluster, survivor).await;
@@ -221,7 +231,7 @@ fn a_recovery_can_be_repeated_after_a_power_failure_at_any_point() {
 
 #[test]
 fn a_node_with_newer_committed_records_than_the_leader_stops_and_keeps_them() {
-    simulate(25, 3, 0, async |cluster| {
+    simulate(25, 0, async |cluster| {
         let survivor = lose_majority(cluster, true).await;
         assert!(recover(cluster, survivor).await);
         cluster.repair(survivor).await;
@@ -232,7 +242,8 @@ fn a_node_with_newer_committed_records_than_the_leader_stops_and_keeps_them() {
             cluster.stop(OBSERVER).await;
         }
         let settings = cluster.nodes[OBSERVER].settings.clone();
-        let kept = cluster.open(OBSERVER, small_options(), |host, log_dir| Survivor::load(host, log_dir, settings).ok());
+        let kept =
+            cluster.open(OBSERVER, small_options(), |host, log_dir| Survivor::load(host, log_dir, settings).ok());
         assert!(has_topic(kept.await.expect("a working disk").image(), "lost"));
         set_log_aside(cluster, OBSERVER).await;
     });

@@ -59,7 +59,9 @@ impl Change {
 }
 
 fn voters(cluster: &Cluster) -> Vec<usize> {
-    let voters = cluster.running().filter(|(_, quorum)| matches!(quorum.voter_status().get(), VoterStatus::Voter | VoterStatus::OnlyVoter));
+    let voters = cluster
+        .running()
+        .filter(|(_, quorum)| matches!(quorum.voter_status().get(), VoterStatus::Voter | VoterStatus::OnlyVoter));
     voters.map(|(id, _)| id).collect()
 }
 

@@ -16,8 +16,8 @@ use protocol::Uuid;
 use quorum::{
     Address, CommittedImage, Formatting, MetadataListener, Quorum, QuorumNetwork, QuorumSettings, VerifyError,
 };
-use storage::{LogDir, LogDirOptions};
 use storage::files::names;
+use storage::{LogDir, LogDirOptions};
 use tokio::time::{Instant, sleep};
 
 use super::rules::{self, Obstacle};
