@@ -38,6 +38,7 @@ pub fn log_dir_options(random: &SeededRandom) -> LogDirOptions {
         checkpoint_interval: Duration::from_millis(random.one_of(&[5, 200, 10_000])),
         destage: random.one_of(&[DestageMode::Direct, DestageMode::Buffered]),
         accepted_lost_records: 0,
+        sets_metadata_log_aside: false,
         default_config: LogConfig { index_interval_bytes, ..LogConfig::default() },
     }
 }
