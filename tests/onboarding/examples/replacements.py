@@ -88,6 +88,7 @@ done
 """
 SHELLS = "mkdir -p ~/.config/fish/completions {home}/usr/share/bash-completion/completions {home}/usr/local/share/zsh/site-functions"
 KILLED = "rm -rf {home}/var/lib/kafka; mkdir -p {home}/var/lib/kafka; cp -r ~/.local/share/yeoul {home}/var/lib/kafka/data"
+SURVIVOR = "rm -rf {home}/kraft-combined-logs; cp -r ~/.local/share/yeoul {home}/kraft-combined-logs"
 FILES = """
 stop_broker
 cd ~/.local/share/yeoul/flights-0
@@ -108,6 +109,7 @@ GIVEN = [
     (r"^yeoul metadata-quorum .*add-controller", FORMATTED, "formatted log directories"),
     (r"controller\.properties", "cp server.properties controller.properties", "the file"),
     (r"^yeoul storage recover --log-dir", KILLED, "the log directory of a broker that did not stop"),
+    (r"^yeoul storage recover-quorum", SURVIVOR, "the log directory of a node that has run"),
     (r"^yeoul topics .*--create --topic flights", NO_FLIGHTS, "no topic of that name"),
     (r"^yeoul configs .*--describe --topic flights", TOPICS, "the topics"),
     (r"^echo .* console-producer", NO_FLIGHTS + TOPICS, "a topic that accepts records without keys"),
