@@ -266,3 +266,94 @@ tests:
             exp_annotations:
               summary: "billing and audit share the group g"
               description: "They differ. Give the second its own group.id. `yeoul consumer-groups --describe` prints the commands."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_disk_hanging{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulDiskHangs, eval_time: 9m}
+      - alertname: YeoulDiskHangs
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "A disk of a:9095 hangs"
+              description: "The node gives up its partitions, and returns when the disk works again. Check the disk and the kernel's log."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_broker_isolated{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulBrokerIsolated, eval_time: 10m}
+      - alertname: YeoulBrokerIsolated
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 reaches no controller and no follower"
+              description: "It rejects writes to partitions that can have another leader. Check its network, and whether the other nodes run."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_lost_partitions{job="shop",instance="a:9095"}', values: 0x9 2x50}
+    alert_rule_test:
+      - {alertname: YeoulPartitionsLost, eval_time: 9m}
+      - alertname: YeoulPartitionsLost
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop}
+            exp_annotations:
+              summary: "2 partitions of shop have lost all their replicas"
+              description: "Repair the disks, or accept the loss. `yeoul status` prints the command that brings a partition back empty."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_replicas_keeping_records{job="shop",instance="a:9095"}', values: 0x9 2x50}
+    alert_rule_test:
+      - {alertname: YeoulLeaderLacksRecords, eval_time: 10m}
+      - alertname: YeoulLeaderLacksRecords
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 has committed records that their leader lacks"
+              description: "The follower may truncate them after 10 minutes. `yeoul status` names a partition and the next step."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_saved_truncations{job="shop",instance="a:9095"}', values: 0x9 2x50}
+    alert_rule_test:
+      - {alertname: YeoulRecordsTruncated, eval_time: 9m}
+      - alertname: YeoulRecordsTruncated
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 has truncated committed records"
+              description: "It keeps a copy for 7 days. `yeoul status` names the directory."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_slow_followers{job="shop",instance="a:9095"}', values: 0x9 2x50}
+    alert_rule_test:
+      - {alertname: YeoulFollowerIsSlow, eval_time: 10m}
+      - alertname: YeoulFollowerIsSlow
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "2 replicas of shop are too slow to stay in sync"
+              description: "`yeoul status` names their broker. Check its disks and its network."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_leader_moves_total{job="shop",instance="a:9095",reason="unfit"}', values: 0x9 2x50}
+    alert_rule_test:
+      - {alertname: YeoulLeaderReplaced, eval_time: 9m}
+      - alertname: YeoulLeaderReplaced
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, reason: unfit}
+            exp_annotations:
+              summary: "Replicas of shop have replaced a leader: unfit"
+              description: "`yeoul status` names the former leader. Check its disks and its network."

@@ -65,6 +65,58 @@ groups:
           summary: "Disk {{ $labels.logDirectory }} of {{ $labels.instance }} stalls"
           description: "Producers waited while the disk made no progress for 10 seconds. The log of the broker contains the cause."
 
+      - alert: YeoulDiskHangs
+        expr: yeoul_disk_hanging == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "A disk of {{ $labels.instance }} hangs"
+          description: "The node gives up its partitions, and returns when the disk works again. Check the disk and the kernel's log."
+
+      - alert: YeoulBrokerIsolated
+        expr: yeoul_broker_isolated == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reaches no controller and no follower"
+          description: "It rejects writes to partitions that can have another leader. Check its network, and whether the other nodes run."
+
+      - alert: YeoulPartitionsLost
+        expr: max by (job) (yeoul_lost_partitions) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have lost all their replicas"
+          description: "Repair the disks, or accept the loss. `yeoul status` prints the command that brings a partition back empty."
+
+      - alert: YeoulLeaderLacksRecords
+        expr: yeoul_replicas_keeping_records > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has committed records that their leader lacks"
+          description: "The follower may truncate them after 10 minutes. `yeoul status` names a partition and the next step."
+
+      - alert: YeoulRecordsTruncated
+        expr: yeoul_saved_truncations > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has truncated committed records"
+          description: "It keeps a copy for 7 days. `yeoul status` names the directory."
+
+      - alert: YeoulFollowerIsSlow
+        expr: sum by (job) (yeoul_slow_followers) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas of {{ $labels.job }} are too slow to stay in sync"
+          description: "`yeoul status` names their broker. Check its disks and its network."
+
+      - alert: YeoulLeaderReplaced
+        expr: sum by (job, reason) (increase(yeoul_leader_moves_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Replicas of {{ $labels.job }} have replaced a leader: {{ $labels.reason }}"
+          description: "`yeoul status` names the former leader. Check its disks and its network."
+
       - alert: YeoulProduceFails
         expr: |
           rate(kafka_server_brokertopicmetrics_failedproducerequests_total{topic=""}[5m])

@@ -7,7 +7,10 @@ use yeoul_tools::HELP;
 
 /// The headings, with their commands in the order of the list.
 const SECTIONS: [(&str, &str); 7] = [
-    ("Everyday commands", "demo server stop topics console-producer console-consumer lag consumer-groups sql configs"),
+    (
+        "Everyday commands",
+        "demo server stop status topics console-producer console-consumer lag consumer-groups sql configs",
+    ),
     ("Group commands", "groups share-groups console-share-consumer streams-groups streams-application-reset"),
     ("Data commands", "lake cache get-offsets delete-records transactions log-dirs dump-log storage"),
     (

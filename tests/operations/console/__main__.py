@@ -18,6 +18,7 @@ group_kinds
 listener
 changes
 cluster
+outages
 topics
 queries
 planning

@@ -183,15 +183,15 @@ def failures_that_the_metadata_hides():
             browser = Browser(broker)
             page_with(browser, "/", "No problems")
             other.pause()
-            page_with(browser, "/", "Broker 3 does not answer. Figures of 2 partitions").says("No known problems")
+            page_with(browser, "/", "Broker 3 does not answer. Figures of 2 partitions").says("1 critical problem", "Broker 3 accepts no connection")
             check(browser.api("/brokers")["silent_brokers"][0]["broker"] == 3, "the API names the broker")
             other.resume()
             page_with(browser, "/", "No problems")
             controller.kill()
-            page_with(browser, "/", "No active controller answers").says("No known problems")
+            page_with(browser, "/", "No active controller answers").says("1 critical problem", "Running producers and consumers work")
             # No controller can fence this broker, as when two of three combined nodes die.
             other.kill()
-            page_with(browser, "/", "Broker 3 does not answer").says("No active controller answers")
+            page_with(browser, "/", "Broker 3 does not answer").says("No active controller answers, and 2 partitions do not work")
 
 
 def starting_page(node):

@@ -284,7 +284,7 @@ impl Connection {
     }
 
     /// Returns the address and the options with which the connection was opened.
-    pub(crate) fn origin(&self) -> (&str, &ClientOptions) {
+    pub fn origin(&self) -> (&str, &ClientOptions) {
         (&self.shared.address, &self.shared.options)
     }
 

@@ -22,12 +22,17 @@ pub enum ReportKind {
     GroupNames = 1,
     /// The query is empty. The report is the JSON of the broker's HTTP path `/cache`. It needs `Describe` on the cluster.
     Cache = 2,
+    /// The query is a JSON list of the words that connect a command to the cluster. The report is a `StatusReport` of the crate
+    /// `diagnostics`, as JSON. Its sample starts after the request.
+    Status = 3,
 }
 
 impl ReportKind {
     /// Returns `None` for a kind of a later version.
     pub fn from_code(code: i8) -> Option<ReportKind> {
-        [ReportKind::Lag, ReportKind::GroupNames, ReportKind::Cache].into_iter().find(|kind| *kind as i8 == code)
+        [ReportKind::Lag, ReportKind::GroupNames, ReportKind::Cache, ReportKind::Status]
+            .into_iter()
+            .find(|kind| *kind as i8 == code)
     }
 }
 

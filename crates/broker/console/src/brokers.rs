@@ -1,21 +1,11 @@
 //! The page Brokers: the state of each broker, of the controllers and of the disks.
 
-use std::time::Duration;
-
 use authorizer::CLUSTER_NAME;
-use diagnostics::{Broker, BrokerState, Disk, DiskState, Problem, Subject};
-use protocol::messages::DescribeQuorumRequest;
-use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use protocol::messages::describe_quorum_response::PartitionData as QuorumState;
+use diagnostics::{Broker, BrokerState, Controller, Disk, DiskState, Problem, Subject};
 
-use crate::locale::{DAY_MS, SECOND_MS};
+use crate::locale::DAY_MS;
 use crate::prelude::*;
 use crate::problems::DescribedProblem;
-
-/// The page does not wait longer for the active controller.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
-/// A follower is up to date if it had the whole metadata log this recently. Followers fetch twice a second.
-const CAUGHT_UP_MS: i64 = 5 * SECOND_MS;
 
 pub(crate) fn routes(routes: &mut Routes) {
     routes.view(
@@ -45,15 +35,6 @@ struct BrokerRow {
     address: Option<String>,
 }
 
-/// A voter of the metadata quorum.
-#[derive(Debug, PartialEq, Serialize, JsonSchema)]
-struct Controller {
-    id: i32,
-    is_leader: bool,
-    /// Whether it had the whole metadata log during the last 5 seconds.
-    is_up_to_date: bool,
-}
-
 async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
     let sample = cx.sample().await?;
     let row = |broker: &Broker| BrokerRow { address: cx.address_of(broker.id), broker: broker.clone() };
@@ -62,33 +43,8 @@ async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
         freshness: Freshness::of(&sample),
         brokers: sample.brokers.iter().map(row).collect(),
         problems: problems.map(|problem| DescribedProblem::new(&cx, problem)).collect(),
-        controllers: if cx.may_describe_cluster() { quorum(&cx).await.as_ref().map(controllers) } else { None },
+        controllers: Some(sample.contact.quorum.controllers().to_vec()).filter(|all| !all.is_empty()),
     })
-}
-
-/// Returns the state of the controllers, or `None` if no active controller answers in time.
-pub(crate) async fn quorum(cx: &Context) -> Option<QuorumState> {
-    let log = TopicData {
-        topic_name: "__cluster_metadata".to_owned(),
-        partitions: vec![PartitionData { partition_index: 0 }],
-    };
-    let (inspector, request) = (cx.inspector(), DescribeQuorumRequest { topics: vec![log] });
-    let response = inspector.send_within(cx.viewer(), inspector.node_id(), &request, QUORUM_TIMEOUT).await.ok()?;
-    response.topics.into_iter().flat_map(|topic| topic.partitions).find(|state| state.error_code == 0)
-}
-
-fn controllers(quorum: &QuorumState) -> Vec<Controller> {
-    // The leader's own entry has the time of its clock.
-    let now_ms = quorum.current_voters.iter().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or_default();
-    let mut controllers: Vec<_> = (quorum.current_voters.iter())
-        .map(|voter| Controller {
-            id: voter.replica_id,
-            is_leader: voter.replica_id == quorum.leader_id,
-            is_up_to_date: voter.last_caught_up_timestamp >= now_ms.saturating_sub(CAUGHT_UP_MS),
-        })
-        .collect();
-    controllers.sort_by_key(|controller| controller.id);
-    controllers
 }
 
 fn render(cx: &Context, list: &BrokerList) -> Page {
@@ -206,13 +162,8 @@ fn role_cell(cx: &Locale, controller: Option<&Controller>) -> Markup {
     }
 }
 
-pub(crate) fn no_controller(cx: &Locale) -> Markup {
-    t!(cx, "No active controller answers. Topics and leaders cannot change until most controllers run.")
-}
-
 fn redundancy(cx: &Context, list: &BrokerList) -> Markup {
     match list.controllers.as_deref() {
-        None if cx.may_describe_cluster() => html! { span.warning { (no_controller(cx)) } },
         None | Some([_]) if list.brokers.len() == 1 => t!(cx, "With one broker, each message has one copy."),
         None => html! {},
         Some([only]) => {
@@ -264,25 +215,5 @@ fn outlook(cx: &Locale, disk: &Disk) -> (Tone, Markup) {
         (_, Some(ms)) if ms <= 365 * DAY_MS => (Tone::Plain, full_in(ms)),
         _ if disk.growth_bytes_per_day.is_some() => (Tone::Quiet, t!(cx, "> 1 year")),
         _ => (Tone::Quiet, cx.unknown()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use protocol::messages::describe_quorum_response::ReplicaState;
-
-    use super::*;
-
-    #[test]
-    fn a_follower_that_stopped_fetching_is_not_up_to_date() {
-        let voter = |(replica_id, last_caught_up_timestamp)| ReplicaState {
-            replica_id,
-            last_caught_up_timestamp,
-            ..Default::default()
-        };
-        let current_voters = [(3, 60_000), (2, 59_500), (1, 50_000), (4, -1)].map(voter).to_vec();
-        let controllers = controllers(&QuorumState { leader_id: 3, current_voters, ..Default::default() });
-        let states: Vec<_> = controllers.iter().map(|voter| (voter.id, voter.is_leader, voter.is_up_to_date)).collect();
-        assert_eq!(states, [(1, false, false), (2, false, true), (3, true, true), (4, false, false)]);
     }
 }

@@ -132,7 +132,7 @@ fn completeness(cx: &Context, list: &ChangeList) -> Markup {
         @if list.is_loading {
             span { (t!(cx, "The broker is still reading older changes.")) }
         } @else if !list.silent_brokers.is_empty() {
-            span.warning { (t!(cx, "Changes through these brokers can be missing: {ids}.", ids = problems::broker_ids(&list.silent_brokers))) }
+            span.warning { (t!(cx, "Changes through these brokers can be missing: {ids}.", ids = diagnostics::advice::node_ids(&list.silent_brokers))) }
         } @else if let Some(ms) = list.since_ms {
             span { (t!(cx, "Changes since {time}.", time = cx.time(ms, Precision::Minute))) }
         }

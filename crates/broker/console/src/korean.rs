@@ -153,6 +153,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     // Problems
     ("Critical:", "심각:"),
     ("Warning:", "경고:"),
+    ("{group} can lose unread messages at any moment.", "{group} 그룹이 읽지 않은 메시지를 언제든 잃을 수 있습니다."),
+    ("{group} loses unread messages in {time}.", "{group} 그룹이 {time} 뒤부터 읽지 않은 메시지를 잃습니다."),
     ("{n} partitions have no leader", "파티션 {n}개에 리더가 없습니다"),
     ("Producers to {n} partitions fail", "파티션 {n}개에 메시지를 보낼 수 없습니다"),
     ("Disk {path} of broker {id} failed", "{id}번 브로커의 {path} 디스크에 장애가 났습니다"),
@@ -339,11 +341,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("leader", "리더"),
     ("follower", "팔로워"),
     ("not up to date", "최신 상태 아님"),
-    (
-        "No active controller answers. Topics and leaders cannot change until most controllers run.",
-        "응답하는 활성 컨트롤러가 없습니다. 컨트롤러 과반수가 실행될 때까지 토픽과 리더를 바꿀 수 없습니다.",
-    ),
-    ("With one broker, each message has one copy.", "브로커가 한 대이므로 메시지의 사본도 하나뿐입니다."),
     (
         "Node {id} is the only controller. Topics and leaders can change only while it runs.",
         "{id}번 노드가 유일한 컨트롤러입니다. 이 노드가 실행 중일 때만 토픽과 리더를 바꿀 수 있습니다.",

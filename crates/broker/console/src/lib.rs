@@ -14,6 +14,7 @@ mod error;
 mod first_run;
 mod groups;
 mod korean;
+mod korean_outages;
 mod locale;
 mod login;
 mod names;

@@ -1,7 +1,7 @@
 //! Counts, sizes, durations and times in the language and the time zone of a reader.
 
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDateTime, Offset, SecondsFormat, Utc};
-use diagnostics::advice::{self, ENGLISH_UNITS, grouped};
+use diagnostics::advice::{self, ENGLISH_UNITS, grouped, sized};
 use maud::{Markup, Render, html};
 
 use crate::texts::t;
@@ -172,18 +172,6 @@ impl Locale {
     pub(crate) fn unknown(&self) -> Markup {
         html! { span.quiet { (t!(self, "unknown")) } }
     }
-}
-
-fn sized(bytes: f64) -> String {
-    let sign = if bytes <= -0.5 { "−" } else { "" };
-    let (mut size, mut unit) = (bytes.abs(), "B");
-    for larger in ["kB", "MB", "GB", "TB", "PB", "EB"] {
-        if size >= 999.5 {
-            (size, unit) = (size / 1000.0, larger);
-        }
-    }
-    let decimals = usize::from(unit != "B" && size < 99.95);
-    format!("{sign}{size:.decimals$} {unit}")
 }
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ struct Overview {
     freshness: Freshness,
     cluster_name: String,
     cluster_id: Option<String>,
-    /// Whether an active controller answered. `null` without `Describe` on the cluster.
+    /// Whether an active controller answered. `null` if this broker cannot know it, because its disk hangs.
     has_active_controller: Option<bool>,
     counts: Counts,
     /// The 10 worst problems.
@@ -106,7 +106,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
         freshness: Freshness::of(&sample),
         cluster_name: cx.cluster_name(),
         cluster_id: cx.inspector().cluster_id(),
-        has_active_controller: has_active_controller(&cx).await,
+        has_active_controller: sample.contact.quorum.is_active(),
         counts: Counts {
             brokers: sample.brokers.len(),
             topics: topics.len(),
@@ -129,14 +129,6 @@ async fn gather(cx: Context, _: NoInput) -> Result<Overview> {
         disks: fullest_disks(&sample),
         changes: changes::newest(&cx, CHANGES_MAX).await,
     })
-}
-
-/// Without an active controller, the metadata stops changing and can hide each failure of a broker.
-async fn has_active_controller(cx: &Context) -> Option<bool> {
-    if !cx.may_describe_cluster() {
-        return None;
-    }
-    Some(brokers::quorum(cx).await.is_some())
 }
 
 fn furthest_behind(sample: &Sample, groups: Vec<&Group>) -> Vec<GroupBehind> {
@@ -178,16 +170,14 @@ fn fullest_disks(sample: &Sample) -> Vec<Disk> {
 fn render(cx: &Context, view: &Overview) -> Page {
     let Counts { brokers, topics, groups, critical_problems, warnings, .. } = view.counts;
     let problem_count = critical_problems + warnings;
-    let lacks_controller = view.has_active_controller == Some(false);
-    if topics + groups + problem_count == 0 && cx.may_describe_cluster() && !lacks_controller {
+    if topics + groups + problem_count == 0 && cx.may_describe_cluster() {
         return first_run::welcome(cx, brokers);
     }
     let messages: u64 = view.recent_topics.iter().filter_map(|topic| topic.messages).sum();
     let is_trial = brokers == 1 && groups == 0 && topics <= TOPICS_MAX && messages <= TRIAL_MESSAGES_MAX;
-    let title = health(cx, critical_problems, warnings, view.freshness.is_complete() && !lacks_controller);
+    let title = health(cx, critical_problems, warnings, view.freshness.is_complete());
     let body = html! {
         div role="status" { h1 #health data-live { (title) } }
-        p.note.warning #controller data-live hidden[!lacks_controller] { @if lacks_controller { (brokers::no_controller(cx)) } }
         (problems::list(cx, view.problems.iter().map(|problem| &problem.facts)))
         @if problem_count > PROBLEMS_MAX {
             p #more-problems data-live { a href="/problems" { (t!(cx, "Show all {count}", count = cx.count(problem_count))) } }

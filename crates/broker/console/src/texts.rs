@@ -35,12 +35,13 @@ pub(crate) use {t, tn};
 
 type Arguments<'a> = [(&'a str, &'a dyn Render)];
 
-const TABLES: [&[(&str, &str)]; 6] = [
+const TABLES: [&[(&str, &str)]; 7] = [
     crate::costs::korean::TEXTS,
     crate::queries::korean::TEXTS,
     crate::topics::korean::TEXTS,
     crate::groups::korean::TEXTS,
     crate::groups::korean_advice::TEXTS,
+    crate::korean_outages::TEXTS,
     crate::korean::TEXTS,
 ];
 
@@ -131,7 +132,7 @@ mod tests {
         }
     }
 
-    /// Returns the key of each call of `t!`, `tn!` and the advice's `say!`, with the names of its arguments.
+    /// Returns the key of each call of `t!`, `tn!` and the advice's `say!` and `say_n!`, with the names of its arguments.
     fn calls() -> Vec<(String, BTreeSet<String>)> {
         let mut calls = Vec::new();
         let folders =
@@ -140,7 +141,7 @@ mod tests {
             for (at, _) in code.match_indices("!(") {
                 let ((sentence, rest), count) = match last_word(&code[..at]) {
                     "t" | "say" => (literal(&code[at..]), None),
-                    "tn" => (literal(literal(&code[at..]).1), Some("n")),
+                    "tn" | "say_n" => (literal(literal(&code[at..]).1), Some("n")),
                     _ => continue,
                 };
                 calls.push((sentence, argument_names(rest).into_iter().chain(count).map(str::to_owned).collect()));

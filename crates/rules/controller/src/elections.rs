@@ -115,7 +115,7 @@ fn elect_leader(
 
 /// Returns a running broker of a partition whose replicas have all lost their log directories. A broker that is only down keeps its
 /// directories, until an operator unregisters it. Only an operator's election asks for this, because it discards all records.
-fn empty_leader(image: &Image, partition: &Partition) -> Option<i32> {
+pub fn empty_leader(image: &Image, partition: &Partition) -> Option<i32> {
     let cluster = &image.cluster;
     let is_lost =
         |id: &i32| cluster.broker(*id).is_none() || !cluster.is_directory_online(*id, partition.directory_of(*id));

@@ -98,7 +98,7 @@ pub use directories::{
     Assignment, assign_replicas_to_dirs, assignment_request, cordon_directories, set_online_directories,
 };
 pub use disk_health::DiskHealth;
-pub use elections::elect_leaders;
+pub use elections::{elect_leaders, empty_leader};
 pub use leader_moves::{leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};

@@ -22,6 +22,64 @@ pub struct Broker {
     pub process: Option<Process>,
     /// The log directories. Empty if `process` is `None`.
     pub disks: Vec<Disk>,
+    /// Empty if `process` is `None`. The API shows it as problems.
+    #[serde(skip)]
+    pub(crate) condition: Condition,
+}
+
+/// The faults that a running broker has found.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    /// Whether a disk finishes no write, or has not worked for long enough since.
+    pub has_hanging_disk: bool,
+    /// Whether neither a controller nor a follower has answered for a session.
+    pub is_isolated: bool,
+    /// The faults of its own replicas, and of the replicas that it leads or has replaced as the leader.
+    pub faults: Vec<ReplicaFault>,
+}
+
+/// A fault of a single replica.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct ReplicaFault {
+    /// The kind.
+    pub fault: Fault,
+    /// The id of the replica's broker.
+    pub broker: i32,
+    /// The name of the topic.
+    pub topic: Arc<str>,
+    /// The number of the partition.
+    pub partition: i32,
+    /// The directory of saved records. `None` for other faults.
+    pub path: Option<String>,
+}
+
+/// The kinds of faults of a replica. A former leader has its fault for an hour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Fault {
+    /// A follower keeps committed records that its leader lacks.
+    KeepsRecords,
+    /// A follower has truncated committed records, and has saved them.
+    SavedRecords,
+    /// The leader keeps a slow follower out of the ISR.
+    SlowFollower,
+    /// A former leader had lost committed records.
+    LeaderLackedRecords,
+    /// The followers could not reach a former leader.
+    LeaderUnreachable,
+    /// A former leader has handed over because of its disk.
+    LeaderUnfit,
+}
+
+impl Fault {
+    pub(crate) const ALL: [Fault; 6] = [
+        Fault::KeepsRecords,
+        Fault::SavedRecords,
+        Fault::SlowFollower,
+        Fault::LeaderLackedRecords,
+        Fault::LeaderUnreachable,
+        Fault::LeaderUnfit,
+    ];
 }
 
 /// The state of a broker.

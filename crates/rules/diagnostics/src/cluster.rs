@@ -10,7 +10,8 @@ use crate::clues::Clues;
 use crate::history::{Day, FirstHours, combined};
 use crate::topic::{TrafficHistory, known_sum, known_total};
 use crate::{
-    Broker, BrokerState, Detail, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic, Traffic, problem,
+    Broker, BrokerState, Condition, Contact, Detail, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic,
+    Traffic, problem,
 };
 
 /// The figures of a cluster at a point in time.
@@ -26,6 +27,8 @@ pub struct Sample {
     pub brokers: Vec<Broker>,
     /// The active brokers that did not answer.
     pub silent: Vec<SilentBroker>,
+    /// The nodes that answer.
+    pub contact: Contact,
     /// The sums.
     pub totals: Totals,
     /// The problems, worst first.
@@ -74,7 +77,7 @@ pub struct Permissions<'a> {
     pub topic: &'a dyn Fn(&str) -> bool,
     /// Whether the viewer may describe a group.
     pub group: &'a dyn Fn(&str) -> bool,
-    /// Whether the viewer may describe the cluster: processes, disks, connections and latency.
+    /// Whether the viewer may describe the cluster: processes, disks, faults, controllers, connections and latency.
     pub cluster: bool,
     /// Whether the viewer may see a detail of a diagnosis.
     pub detail: &'a dyn Fn(Detail<'_>) -> bool,
@@ -115,7 +118,7 @@ impl Sample {
             matches!(read.progress.forecast, Forecast::LosesMessages { .. } | Forecast::LostMessages { .. })
         };
         topic.health.in_sync < topic.health.partitions
-            || topic.health.refusing_producers > 0
+            || topic.health.failing() > 0
             || self.readers(&topic.name).any(|(_, read)| loses(read))
     }
 
@@ -166,6 +169,10 @@ impl Sample {
         let sample = Sample {
             at_ms: self.at_ms,
             brokers: self.brokers.iter().map(|broker| restricted_broker(broker, may)).collect(),
+            contact: Contact {
+                quorum: if may.cluster { self.contact.quorum.clone() } else { self.contact.quorum.without_voters() },
+                unreachable: self.contact.unreachable.clone(),
+            },
             totals: Totals {
                 produce_latency_ms: self.totals.produce_latency_ms.filter(|_| may.cluster),
                 ..Totals::default()
@@ -235,9 +242,10 @@ fn hide_other_topics(groups: &mut [Arc<Group>], topics: &[Arc<Topic>]) {
 
 fn restricted_broker(broker: &Broker, may: Permissions<'_>) -> Broker {
     if !may.cluster {
-        return Broker { process: None, disks: Vec::new(), ..*broker };
+        return Broker { process: None, disks: Vec::new(), condition: Condition::default(), ..*broker };
     }
     let mut broker = broker.clone();
+    broker.condition.faults.retain(|replica| (may.topic)(&replica.topic));
     for disk in &mut broker.disks {
         disk.growing_topic.take_if(|growing| !(may.topic)(&growing.topic));
     }

@@ -13,6 +13,7 @@ mod capacity;
 mod cause;
 mod clues;
 mod cluster;
+mod contact;
 mod diagnosis;
 mod forecast;
 mod group;
@@ -26,10 +27,13 @@ mod sharing;
 mod topic;
 mod wire;
 
-pub use broker::{Broker, BrokerState, Disk, DiskState, GrowingTopic, Process, Shortage};
+pub use broker::{
+    Broker, BrokerState, Condition, Disk, DiskState, Fault, GrowingTopic, Process, ReplicaFault, Shortage,
+};
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use clues::{Detail, FetchDelay, Transaction};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
+pub use contact::{Contact, Controller, Quorum};
 pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};

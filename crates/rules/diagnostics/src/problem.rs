@@ -1,14 +1,14 @@
 //! The problems of a cluster, as data without text.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
-    Broker, BrokerState, DAY_MS, Disk, DiskState, Forecast, Group, GroupTopic, GrowingTopic, Lag, Partition, Sample,
-    Shortage, Topic,
+    Broker, BrokerState, DAY_MS, Disk, DiskState, Fault, Forecast, Group, GroupTopic, GrowingTopic, Lag, Partition,
+    Quorum, ReplicaFault, Sample, Shortage, Topic,
 };
 
 /// A risk that is further away than this is no problem yet.
@@ -20,7 +20,7 @@ const NEARLY_FULL_SHARE: f64 = 0.98;
 const NEARLY_FULL_FREE_BYTES: u64 = 5_000_000_000;
 
 /// The urgency of a problem. `Critical` sorts first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Data or service is at risk within 24 hours.
@@ -44,6 +44,61 @@ pub enum Subject {
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Problem {
+    /// No active controller answers. This problem replaces those of stopped nodes and their partitions, because it has the same remedy.
+    NoController {
+        /// The number of voters; 0 if it is unknown.
+        voters: usize,
+        /// The voters that do not answer.
+        controllers: Vec<i32>,
+        /// The brokers that are down or do not answer.
+        brokers: Vec<i32>,
+        /// The number of partitions that fail for producers with acks=all, or for all clients.
+        partitions: usize,
+        /// A broker that rejects writes, because it cannot know whether the other nodes continue without it.
+        isolated: Option<i32>,
+    },
+    /// Brokers accept no connection, but the controller has not fenced them.
+    BrokersUnreachable {
+        /// Their ids.
+        brokers: Vec<i32>,
+        /// The number of partitions that wait for them.
+        partitions: usize,
+    },
+    /// All replicas of partitions have lost their log directories.
+    PartitionsLost {
+        /// The number of these partitions.
+        partitions: usize,
+        /// The topic of the first.
+        topic: Arc<str>,
+        /// The number of the first.
+        partition: i32,
+    },
+    /// A disk of a broker finishes no write.
+    DiskHangs {
+        /// The id of the broker.
+        broker: i32,
+    },
+    /// Neither a controller nor a follower answers a broker.
+    BrokerIsolated {
+        /// The id of the broker.
+        broker: i32,
+    },
+    /// A voter does not follow the active controller, and is no broker that is down.
+    ControllerDown {
+        /// The node id.
+        controller: i32,
+        /// The number of voters that are up to date.
+        up_to_date: usize,
+        /// The number of all voters.
+        voters: usize,
+    },
+    /// Replicas of a broker have the same fault.
+    FaultyReplicas {
+        /// The number of these replicas.
+        partitions: usize,
+        /// The first of them.
+        first: ReplicaFault,
+    },
     /// Partitions have no leader.
     NoLeader {
         /// The number of these partitions.
@@ -156,7 +211,7 @@ pub enum Problem {
         in_sync: u16,
         /// The replicas of that partition.
         replicas: u16,
-        /// Whether all these partitions still have a leader and accept producers.
+        /// Whether all partitions of the cluster still have a leader and accept producers.
         clients_work: bool,
     },
     /// Clients exhausted a budget of a broker during the last 5 minutes.
@@ -181,7 +236,10 @@ impl Problem {
     /// Returns the urgency.
     pub fn severity(&self) -> Severity {
         match self {
+            Problem::FaultyReplicas { first, .. } if first.fault != Fault::KeepsRecords => Severity::Warning,
             Problem::BrokerDown { .. }
+            | Problem::BrokersUnreachable { partitions: 0, .. }
+            | Problem::ControllerDown { .. }
             | Problem::BudgetExhausted { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
@@ -197,7 +255,9 @@ impl Problem {
     /// Returns the part of the console that explains the problem.
     pub fn subject(&self) -> Subject {
         match self {
-            Problem::NoLeader { .. } | Problem::ProducersFail { .. } => Subject::Topics,
+            Problem::NoLeader { .. } | Problem::ProducersFail { .. } | Problem::PartitionsLost { .. } => {
+                Subject::Topics
+            }
             _ if self.group().is_some() => Subject::Groups,
             _ => Subject::Brokers,
         }
@@ -217,16 +277,19 @@ impl Problem {
     fn order(&self) -> (Severity, u8, i64) {
         let severity = self.severity();
         let (kind, in_ms) = match self {
-            Problem::NoLeader { .. } => (0, 0),
-            Problem::ProducersFail { .. } => (1, 0),
-            Problem::DiskFailed { .. } => (2, 0),
-            Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (3, 0),
-            Problem::BrokerDown { .. } => (4, 0),
-            Problem::BudgetExhausted { .. } => (5, 0),
-            Problem::SharedGroup { .. } => (6, 0),
-            Problem::DiskFills { in_ms, .. } => (7, *in_ms),
-            Problem::LosesMessages { in_ms, .. } => (8, *in_ms),
-            Problem::LostMessages { .. } => (9, 0),
+            Problem::DiskHangs { .. } | Problem::BrokerIsolated { .. } => (0, 0),
+            Problem::NoController { .. } | Problem::BrokersUnreachable { .. } => (1, 0),
+            Problem::NoLeader { .. } | Problem::PartitionsLost { .. } => (2, 0),
+            Problem::ProducersFail { .. } => (3, 0),
+            Problem::DiskFailed { .. } => (4, 0),
+            Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (5, 0),
+            Problem::BrokerDown { .. } | Problem::ControllerDown { .. } => (6, 0),
+            Problem::FaultyReplicas { .. } => (7, 0),
+            Problem::BudgetExhausted { .. } => (8, 0),
+            Problem::SharedGroup { .. } => (9, 0),
+            Problem::DiskFills { in_ms, .. } => (10, *in_ms),
+            Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
+            Problem::LostMessages { .. } => (12, 0),
         };
         (severity, kind, in_ms)
     }
@@ -234,15 +297,76 @@ impl Problem {
 
 /// Returns the problems of a sample, worst first.
 pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
-    let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
+    let mut problems = match &sample.contact.quorum {
+        Quorum::Absent(voters) => vec![no_controller(sample, voters)],
+        _ => of_absent_nodes(sample),
+    };
+    problems.extend(lost_partitions(&sample.topics));
+    problems.extend(faulty_replicas(&sample.brokers));
     for broker in &sample.brokers {
-        problems.extend(broker_down(broker, &sample.topics));
+        problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
         problems.extend(budget_exhausted(broker));
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
     problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));
     problems.sort_by_key(Problem::order);
     problems
+}
+
+fn no_controller(sample: &Sample, voters: &[(i32, bool)]) -> Problem {
+    let partitions = sample.totals.health.failing();
+    // If all brokers work, a broker without followers is isolated only by name.
+    let isolated = sample.brokers.iter().find(|broker| broker.condition.is_isolated && partitions > 0);
+    Problem::NoController {
+        voters: voters.len(),
+        controllers: voters.iter().filter(|(_, answers)| !answers).map(|(id, _)| *id).collect(),
+        brokers: sample.brokers.iter().map(|broker| broker.id).filter(|id| is_absent(sample, *id)).collect(),
+        partitions,
+        isolated: isolated.map(|broker| broker.id),
+    }
+}
+
+/// Whether a node is a broker that is down or accepts no connection.
+pub(crate) fn is_absent(sample: &Sample, id: i32) -> bool {
+    sample.contact.unreachable.contains(&id)
+        || sample.broker(id).is_some_and(|broker| matches!(broker.state, BrokerState::Down { .. }))
+}
+
+fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
+    let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
+    let (brokers, partitions) = (sample.contact.unreachable.clone(), sample.totals.health.stalled);
+    problems.extend((!brokers.is_empty()).then_some(Problem::BrokersUnreachable { brokers, partitions }));
+    for broker in &sample.brokers {
+        problems.extend(broker_down(broker, sample));
+        problems.extend(broker.condition.is_isolated.then_some(Problem::BrokerIsolated { broker: broker.id }));
+    }
+    let all = sample.contact.quorum.controllers();
+    let (voters, up_to_date) = (all.len(), all.iter().filter(|voter| voter.is_up_to_date).count());
+    let down = all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id));
+    problems.extend(down.map(|voter| Problem::ControllerDown { controller: voter.id, up_to_date, voters }));
+    problems
+}
+
+fn lost_partitions(topics: &[Arc<Topic>]) -> Option<Problem> {
+    let leaderless = topics.iter().filter(|topic| topic.health.without_leader > 0);
+    let mut lost =
+        leaderless.flat_map(|topic| topic.partitions.iter().filter(|it| it.is_lost).map(move |it| (topic, it)));
+    let (topic, first) = lost.next()?;
+    Some(Problem::PartitionsLost {
+        partitions: 1 + lost.count(),
+        topic: topic.name.clone(),
+        partition: first.partition,
+    })
+}
+
+/// Several leaders can report the same slow broker.
+fn faulty_replicas(brokers: &[Broker]) -> impl Iterator<Item = Problem> {
+    let mut found = BTreeMap::new();
+    for replica in brokers.iter().flat_map(|broker| &broker.condition.faults) {
+        let (_, all) = found.entry((replica.fault, replica.broker)).or_insert((replica, BTreeSet::new()));
+        all.insert((&replica.topic, replica.partition));
+    }
+    found.into_values().map(|(first, all)| Problem::FaultyReplicas { partitions: all.len(), first: first.clone() })
 }
 
 /// The partitions with the same fault.
@@ -253,12 +377,10 @@ struct Affected<'a> {
     brokers: Vec<i32>,
 }
 
-fn affected(
-    topics: &[Arc<Topic>],
-    count: fn(&Topic) -> usize,
-    has_fault: fn(&Partition) -> bool,
-) -> Option<Affected<'_>> {
-    let topics: Vec<&Topic> = topics.iter().map(|topic| &**topic).filter(|topic| count(topic) > 0).collect();
+fn affected(topics: &[Arc<Topic>], has_fault: fn(&Partition) -> bool) -> Option<Affected<'_>> {
+    let count = |topic: &Topic| topic.partitions.iter().filter(|partition| has_fault(partition)).count();
+    let is_affected = |topic: &&Topic| topic.health.failing() > 0 && count(topic) > 0;
+    let topics: Vec<&Topic> = topics.iter().map(|topic| &**topic).filter(is_affected).collect();
     let worst = topics.iter().rev().max_by_key(|topic| (!topic.is_internal, count(topic)))?;
     let absent = topics.iter().flat_map(|topic| absent_replicas(topic));
     let brokers: BTreeSet<_> = absent.filter(|(partition, _)| has_fault(partition)).map(|(_, id)| id).collect();
@@ -272,24 +394,23 @@ fn absent_replicas(topic: &Topic) -> impl Iterator<Item = (&Partition, i32)> {
 
 fn no_leader(topics: &[Arc<Topic>]) -> Option<Problem> {
     let Affected { partitions, topics, worst, brokers } =
-        affected(topics, |topic| topic.health.without_leader, |partition| partition.leader.is_none())?;
+        affected(topics, |partition| partition.leader.is_none() && !partition.is_lost)?;
     Some(Problem::NoLeader { partitions, topic: worst.name.clone(), more_topics: topics - 1, brokers })
 }
 
 fn producers_fail(topics: &[Arc<Topic>]) -> Option<Problem> {
-    let Affected { partitions, worst, brokers, .. } =
-        affected(topics, |topic| topic.health.refusing_producers, Partition::refuses_producers)?;
+    let Affected { partitions, worst, brokers, .. } = affected(topics, Partition::refuses_producers)?;
     let &Partition { in_sync, in_sync_min, .. } = worst.partitions.iter().find(|found| found.refuses_producers())?;
     Some(Problem::ProducersFail { partitions, topic: worst.name.clone(), in_sync, in_sync_min, brokers })
 }
 
-fn broker_down(broker: &Broker, topics: &[Arc<Topic>]) -> Option<Problem> {
+fn broker_down(broker: &Broker, sample: &Sample) -> Option<Problem> {
     let BrokerState::Down { since_ms } = broker.state else { return None };
-    let absent = topics.iter().flat_map(|topic| absent_replicas(topic));
+    let absent = sample.topics.iter().flat_map(|topic| absent_replicas(topic));
     let partitions: Vec<_> = absent.filter(|(_, id)| *id == broker.id).map(|(partition, _)| partition).collect();
     let fewest = partitions.iter().map(|partition| (partition.in_sync, partition.replicas)).min();
     let (in_sync, replicas) = fewest.unwrap_or_default();
-    let clients_work = partitions.iter().all(|partition| partition.leader.is_some() && !partition.refuses_producers());
+    let clients_work = sample.totals.health.failing() == 0;
     Some(Problem::BrokerDown {
         broker: broker.id,
         since_ms,

@@ -5,16 +5,19 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, Rebalance, Retention, Setbacks, Sharing,
+    Condition, Contact, Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, Rebalance, Retention,
+    Setbacks, Sharing,
 };
 
-/// The brokers and topics in the metadata.
+/// The brokers and topics in the metadata, and the nodes that answer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Layout {
     /// The id of each registered broker, and whether it is active. Ordered by id.
     pub brokers: Vec<(i32, bool)>,
     /// The topics, ordered by name.
     pub topics: Vec<TopicLayout>,
+    /// The probes of this sample.
+    pub contact: Contact,
 }
 
 /// A topic in the metadata.
@@ -30,6 +33,8 @@ pub struct TopicLayout {
     pub partitions: Vec<PartitionLayout>,
     /// The partition and the broker of each replica that is down or out of sync.
     pub absent_replicas: Vec<(i32, i32)>,
+    /// The partition and the broker of each other replica, ordered by partition.
+    pub in_sync_replicas: Vec<(i32, i32)>,
 }
 
 /// A partition in the metadata.
@@ -43,6 +48,8 @@ pub struct PartitionLayout {
     pub replicas: u16,
     /// The number of replicas in sync.
     pub in_sync: u16,
+    /// Whether all replicas have lost their log directories, and an unclean election can choose an empty leader.
+    pub is_lost: bool,
 }
 
 /// The counters and offsets of a broker. A broker needs no memory of earlier readings to take a reading.
@@ -64,6 +71,8 @@ pub struct Reading {
     pub is_loading_groups: bool,
     /// The clients whose fetches have waited for a quota or for the disk, ordered by client.
     pub delays: Vec<FetchDelay>,
+    /// The faults.
+    pub condition: Condition,
 }
 
 /// A log directory.

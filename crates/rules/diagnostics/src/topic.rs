@@ -83,8 +83,17 @@ pub struct Health {
     pub without_leader: usize,
     /// Partitions with a leader and fewer replicas in sync than `min.insync.replicas`.
     pub refusing_producers: usize,
+    /// Other partitions whose leader or in-sync follower accepts no connection.
+    pub stalled: usize,
     /// Partitions whose figures are missing in the sums, because no leader reported them.
     pub unreported: usize,
+}
+
+impl Health {
+    /// Returns the number of partitions that fail for producers with acks=all, or for all clients.
+    pub fn failing(&self) -> usize {
+        self.without_leader + self.refusing_producers + self.stalled
+    }
 }
 
 impl Add for Health {
@@ -96,6 +105,7 @@ impl Add for Health {
             in_sync: self.in_sync + other.in_sync,
             without_leader: self.without_leader + other.without_leader,
             refusing_producers: self.refusing_producers + other.refusing_producers,
+            stalled: self.stalled + other.stalled,
             unreported: self.unreported + other.unreported,
         }
     }
@@ -152,6 +162,10 @@ pub struct Partition {
     pub in_sync: u16,
     /// The effective `min.insync.replicas`; 0 if the leader did not answer.
     pub in_sync_min: u16,
+    /// Whether the leader or an in-sync follower accepts no connection. The partition then commits nothing, and `in_sync` is outdated.
+    pub is_stalled: bool,
+    /// Whether all replicas have lost their log directories.
+    pub is_lost: bool,
     /// `None` if no leader answered.
     pub log: Option<LogExtent>,
     /// `None` if no leader answered, or before the second sample.
@@ -173,9 +187,10 @@ impl Partition {
     pub(crate) fn health(&self) -> Health {
         Health {
             partitions: 1,
-            in_sync: (self.leader.is_some() && self.in_sync >= self.replicas).into(),
+            in_sync: (self.leader.is_some() && self.in_sync >= self.replicas && !self.is_stalled).into(),
             without_leader: self.leader.is_none().into(),
             refusing_producers: self.refuses_producers().into(),
+            stalled: (self.is_stalled && !self.refuses_producers()).into(),
             unreported: self.log.is_none().into(),
         }
     }
@@ -190,7 +205,7 @@ pub struct HotPartition {
     pub share: f64,
 }
 
-/// A topic. Its sums cover the partitions whose leaders answered, and are `None` if no leader answered.
+/// A topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {
     /// The name.
@@ -205,11 +220,11 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// The state of the replicas.
     pub health: Health,
-    /// The sum of the rates.
+    /// The sum of the rates of the partitions whose leaders answered.
     pub traffic: Option<Traffic>,
-    /// The size of the leaders' logs.
+    /// The size of the leaders' logs; `None` unless all leaders answered.
     pub size_bytes: Option<u64>,
-    /// The sum of [`LogExtent::messages`].
+    /// The sum of [`LogExtent::messages`]; `None` unless all leaders answered.
     pub messages: Option<u64>,
     /// The time of the newest append.
     pub last_append_ms: Option<i64>,

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Client, Commit, Counters, DiskReading, DiskState, Dropout, FetchDelay, GroupReading, GroupType, HeldPartition,
-    HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position, Process, Quota,
-    Reading, Rebalance, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset, Sharing, SharingKind, Shortage,
-    Side, Skip, TopicReading,
+    Client, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Fault, FetchDelay, GroupReading, GroupType,
+    HeldPartition, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position,
+    Process, Quota, Reading, Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset,
+    Sharing, SharingKind, Shortage, Side, Skip, TopicReading,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 5;
+const VERSION: u8 = 6;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -221,6 +221,17 @@ impl Wire for SharingKind {
     }
 }
 
+impl Wire for Fault {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let number = *input.split_off_first()?;
+        Fault::ALL.into_iter().find(|fault| *fault as u8 == number)
+    }
+}
+
 impl Wire for Lookup {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
@@ -262,7 +273,9 @@ macro_rules! structures {
 }
 
 structures! {
-    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays }
+    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition }
+    Condition { has_hanging_disk, is_isolated, faults }
+    ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }
     DiskReading { path, state, partitions, space, largest_topics }

@@ -127,6 +127,13 @@ impl Leader {
         }
     }
 
+    /// Returns the followers that stay out of the ISR because they are slow.
+    pub(crate) fn slow_followers(&self, now_ms: i64) -> impl Iterator<Item = i32> {
+        let slow =
+            self.followers.iter().filter(move |follower| follower.pace.is_slow(now_ms) && !follower.broker.fenced);
+        slow.map(|follower| follower.broker.id).filter(|id| !self.isr.committed().contains(id))
+    }
+
     fn in_sync_followers(&self) -> impl Iterator<Item = &RemoteReplica> {
         self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id))
     }

@@ -105,6 +105,11 @@ impl Replica {
         matches!(self.role, Role::Follower(follower) if follower.keeps_since_ms.is_some())
     }
 
+    /// Returns the running brokers that this leader keeps out of the ISR because they are slow. `now_ms` is an uptime.
+    pub fn slow_followers(&self, now_ms: i64) -> impl Iterator<Item = i32> {
+        self.leader().into_iter().flat_map(move |leader| leader.slow_followers(now_ms))
+    }
+
     /// Returns how many other followers must answer this one before it replaces an unreachable leader. With fewer, it could commit nothing.
     pub fn peers_needed(&self) -> usize {
         self.settings.min_isr(self.replica_count).saturating_sub(1)

@@ -17,6 +17,8 @@ use yeoul_tools::terminal::interrupt::Interrupt;
 use yeoul_tools::terminal::progress::Work;
 use yeoul_tools::terminal::table::{Form, Output};
 
+pub(super) use self::text::json_line;
+
 /// How long the command waits for a broker that still measures. A rate needs two samples that are 4 seconds apart.
 const MEASURING_MAX: Duration = Duration::from_secs(6);
 const MEASURING_PAUSE: Duration = Duration::from_millis(500);
@@ -143,7 +145,7 @@ async fn print(cluster: &mut Cluster, query: &LagQuery, answer: &Answer, output:
         (_, None) if !report.is_complete => {
             return Err(Failure::failed(format_args!("The lag is unknown. {INCOMPLETE}")));
         }
-        _ if output == Output::Json => text::json_line(json),
+        _ if output == Output::Json => json_line(json),
         (Some(_), Some(group)) => text::group(group),
         _ => text::list(report, &query.connection),
     };

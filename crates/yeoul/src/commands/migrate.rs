@@ -10,6 +10,8 @@ use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::waiting;
 
+pub(super) use self::wait::{not_healthy, until_healthy};
+
 const EXAMPLES: &str = "\
   yeoul migrate check --bootstrap-server localhost:9092
   yeoul migrate wait --bootstrap-server localhost:9092";

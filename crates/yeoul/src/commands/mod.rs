@@ -14,6 +14,7 @@ mod running_brokers;
 mod security;
 mod server;
 mod sql;
+mod status;
 mod stop;
 
 use ::server::Loggers;
@@ -45,6 +46,8 @@ pub enum Command {
     Rebalance(rebalance::RebalanceArgs),
     /// Move a cluster from Apache Kafka to Yeoul, or back
     Migrate(migrate::MigrateArgs),
+    /// Show the nodes and the problems of a cluster, with their causes and remedies
+    Status(status::StatusArgs),
     /// Show how far each group is behind, the cause, and the remedy
     Lag(lag::LagArgs),
     /// Wait until all nodes run and all replicas are in sync, so that you can stop a node
@@ -90,6 +93,7 @@ impl Command {
             Command::Security(args) => security::run(&args),
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
+            Command::Status(args) => status::run(&args),
             Command::Lag(args) => lag::run(&args),
             Command::Wait(args) => migrate::wait(&args),
             Command::Sql(args) => sql::run(&args),

@@ -39,19 +39,20 @@ fn step(cx: &Context, group: &str, step: &Step) -> Markup {
     }
 }
 
-/// Translates a sentence about a group.
+/// Translates a sentence. `group` is the target of its links to a group.
 pub(crate) fn sentence(cx: &Locale, group: &str, sentence: &Sentence) -> Markup {
     let values: Vec<(&str, Markup)> = sentence.values.iter().map(|(key, it)| (*key, value(cx, group, it))).collect();
     let arguments: Vec<(&str, &dyn Render)> = values.iter().map(|(key, it)| (*key, it as &dyn Render)).collect();
-    translate(cx.language, sentence.english, sentence.english, &arguments)
+    translate(cx.language, sentence.key, sentence.english, &arguments)
 }
 
 fn value(cx: &Locale, group: &str, value: &Value) -> Markup {
     match value {
         Value::Name(text) => name(text),
         Value::Topic(topic) => ui::topic_link(topic),
-        Value::Number(_) | Value::Count(_) | Value::Rate(_) => value.to_string().render(),
+        Value::Number(_) | Value::Count(_) | Value::Rate(_) | Value::Bytes(_) => value.to_string().render(),
         Value::Duration(ms) => cx.duration(*ms).render(),
+        Value::Time(ms, _) => cx.time(*ms, Precision::Minute),
         Value::Share(fraction) => cx.percent(*fraction).render(),
         Value::Link(page) => url(group, page).render(),
     }

@@ -211,8 +211,8 @@ fn health_text(cx: &Context, header: &Header) -> Markup {
         Some(Health { without_leader: count @ 1.., .. }) => html! {
             span.critical { (t!(cx, "{count} of {all} partitions without leader", count = cx.count(count), all = cx.count(all))) }
         },
-        Some(health) if health.in_sync < health.partitions || health.refusing_producers > 0 => html! {
-            span class=(if health.refusing_producers > 0 { "critical" } else { "warning" }) {
+        Some(health) if health.in_sync < health.partitions || health.failing() > 0 => html! {
+            span class=(if health.failing() > 0 { "critical" } else { "warning" }) {
                 (t!(cx, "{count} of {all} partitions in sync", count = cx.count(health.in_sync), all = cx.count(all)))
             }
         },

@@ -253,7 +253,7 @@ fn problem(cx: &Context, topic: &Header) -> Markup {
     let health = topic.health.unwrap_or_default();
     html! {
         @if health.without_leader > 0 { small.critical { (t!(cx, "no leader")) } }
-        @else if health.refusing_producers > 0 { small.critical { (t!(cx, "producers fail")) } }
+        @else if health.failing() > 0 { small.critical { (t!(cx, "producers fail")) } }
         @else if health.in_sync < health.partitions { small.warning { (t!(cx, "not in sync")) } }
         @else { small.warning { (t!(cx, "a group loses messages")) } }
     }

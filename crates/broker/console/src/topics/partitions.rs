@@ -142,6 +142,7 @@ fn row(cx: &Context, list: &PartitionList, partition: &Partition) -> Markup {
             }
             @if let Some(leader) = partition.leader { td.n.lo { (leader) } } @else { td.n.lo.critical { (t!(cx, "none")) } }
             @if partition.leader.is_none() { td.critical { (t!(cx, "no leader")) } }
+            @else if partition.is_stalled { td.critical { (t!(cx, "unknown")) ", " (t!(cx, "producers fail")) } }
             @else if partition.refuses_producers() { td.critical { (in_sync) ", " (t!(cx, "producers fail")) } }
             @else { td.warning[partition.in_sync < partition.replicas] { (in_sync) } }
         }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use authorizer::checks;
+use authorizer::{Operation, ResourceType, checks};
 use bytes::Bytes;
 use client::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
 use diagnostics::advice::LagQuery;
@@ -50,6 +50,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
 async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Result<Bytes, ErrorCode> {
     match ReportKind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
         ReportKind::Lag => lag(broker, call, &request.query).await,
+        ReportKind::Status => status(broker, call, &request.query).await,
         ReportKind::GroupNames => {
             let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
             let _turn = broker.api.reports.acquire().await;
@@ -74,6 +75,24 @@ async fn lag(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, E
         let report = sampling::restricted(&sample, &access)
             .lag_report(&query, broker.node.host.clock.now_ms())
             .ok_or(ErrorCode::InvalidRequest)?;
+        serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
+    })
+}
+
+async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
+    let sample = sampling::fresh(broker).await.ok_or(ErrorCode::RequestTimedOut)?;
+    let _turn = broker.api.reports.acquire().await;
+    let connection: Vec<String> = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
+    let (access, published) = (call.access(broker), broker.node.published());
+    let address = |id| {
+        let endpoint = broker.node.endpoint_of(published.image.cluster.broker(id)?, call.peer.listener)?;
+        Some(quorum::Address { host: endpoint.host.clone(), port: endpoint.port }.to_string())
+    };
+    sampling::by_size(sample.totals.health.partitions + sample.group_entries(), || {
+        let visible = sampling::restricted(&sample, &access);
+        let mut report = visible.status_report(&connection, address).ok_or(ErrorCode::InvalidRequest)?;
+        let describes_cluster = access.allows_operation(Operation::Describe, ResourceType::Cluster, "");
+        report.can_stop_node = describes_cluster.then(|| sample.can_stop_node());
         serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
     })
 }

@@ -120,6 +120,19 @@ pub(crate) async fn store_high_watermark(node: Arc<Node>, dir: Arc<LogDir>) {
     }
 }
 
+/// Returns the id of each voter, and whether it accepts a connection. Empty if this node does not know the voters.
+pub(crate) async fn probe_all(node: &Node) -> Vec<(i32, bool)> {
+    let Ok(Ok(others)) = timeout(PROBE_TIMEOUT, node.quorum.other_voters()).await else { return Vec::new() };
+    let probe = async |(id, address): &(Option<i32>, Address)| {
+        Some(((*id)?, Connection::open(&address.to_string(), probe_options(node)).await.is_ok()))
+    };
+    let is_voter = node.config().node.roles.controller && node.quorum.voter_status().get() != VoterStatus::Observer;
+    let others = join_all(others.nodes.iter().map(probe)).await.into_iter().flatten();
+    let mut voters: Vec<_> = others.chain(is_voter.then_some((node.id, true))).collect();
+    voters.sort_unstable();
+    voters
+}
+
 /// Returns the cluster id of a controller that responds.
 pub(crate) async fn cluster_id_at(address: &Address, options: ClientOptions) -> Option<String> {
     cluster_at(address, options).await.map(|cluster| cluster.cluster_id)

@@ -90,6 +90,13 @@ impl Node {
         if node_id == self.id { Ok(handle(request).await) } else { self.ask_broker(node_id, &request).await }
     }
 
+    /// Whether a broker accepts a new connection, and answers each step of its handshake in time.
+    pub(crate) async fn reaches_broker(&self, node_id: i32, time_limit: Duration) -> bool {
+        let Some(address) = self.inter_broker_address(&self.quorum.image(), node_id) else { return false };
+        let options = self.client_options(Route::InterBroker, format!("broker-{}-probe", self.id), time_limit);
+        client::Connection::open(&address.to_string(), options).await.is_ok()
+    }
+
     fn destination(&self, node_id: i32) -> Option<Destination> {
         let published = self.published();
         let address = self.inter_broker_address(&published, node_id)?;

@@ -1,31 +1,40 @@
-//! The words for a group's condition: a headline, the evidence, and the steps that help. The console and `yeoul lag` show the same advice.
+//! The words for a group's condition or a cluster's problem: a headline, the evidence, and the steps that help. The console, `yeoul lag`
+//! and `yeoul status` show the same advice.
 //!
 //! | module | task |
 //! |---|---|
 //! | `causes` | the advice for each [`Diagnosis`] |
 //! | `conditions` | groups without a diagnosis, and the loss of messages |
+//! | `problems` | the advice for each [`Problem`] |
+//! | `outages` | its part for nodes and replicas that do not work |
 //! | `remedies` | the steps with commands, which several causes share |
 //! | `report` | the answer for `yeoul lag` |
+//! | `status` | the answer for `yeoul status` |
 //! | `text` | sentences and commands as data |
 
 mod causes;
 mod conditions;
+mod outages;
+mod problems;
 mod remedies;
 mod report;
+mod status;
 mod text;
 
 use std::sync::Arc;
 
+pub use outages::node_ids;
 pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
-use text::say;
-pub use text::{Command, ENGLISH_UNITS, Page, Sentence, Value, duration, grouped, is_hidden, printable, rate};
+pub use status::{NodeState, NodeStatus, ReportedProblem, StatusReport};
+pub use text::{Command, ENGLISH_UNITS, Page, Sentence, Value, duration, grouped, is_hidden, printable, rate, sized};
+use text::{say, say_n};
 
 use crate::{Diagnosis, Group, GroupType, Problem, Sample};
 
-/// The condition of a group in words.
+/// The condition of a group, or a problem, in words.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Advice {
-    /// Names the group and the cause, without a full stop.
+    /// Says what is wrong, without a full stop.
     pub headline: Sentence,
     /// The cause in two or three words, for a table. `None` if the group needs no help.
     pub cause: Option<Sentence>,

@@ -14,7 +14,7 @@ const LIST_BYTES_MAX: usize = 8 << 20;
 const ENTRY_BYTES: usize = 600;
 const PARTITIONS_MAX: usize = 1_000;
 /// Each command repeats the connection.
-const CONNECTION_BYTES_MAX: usize = 16 << 10;
+pub(super) const CONNECTION_BYTES_MAX: usize = 16 << 10;
 
 /// The question of `yeoul lag`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -200,7 +200,7 @@ fn sides(sharing: &Sharing) -> [String; 3] {
     [format!("{}{doubt}", sharing.evidence), format!("  {}", sharing.first), format!("  {}", sharing.second)]
 }
 
-fn step(step: &Step) -> ReportedStep {
+pub(super) fn step(step: &Step) -> ReportedStep {
     let (command, note) = (step.command.as_ref().map(ToString::to_string), step.note().map(|note| note.to_string()));
     ReportedStep { text: step.text.to_string(), command, note }
 }

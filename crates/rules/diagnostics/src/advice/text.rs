@@ -14,15 +14,26 @@ const NAME_CHARACTERS_MAX: usize = 250;
 /// Builds a [`Sentence`]: `say!("{group} keeps up", group = name(id))`.
 macro_rules! say {
     ($english:literal $(, $name:ident = $value:expr)* $(,)?) => {
-        $crate::advice::Sentence { english: $english, values: vec![$((stringify!($name), $value)),*] }
+        $crate::advice::Sentence { key: $english, english: $english, values: vec![$((stringify!($name), $value)),*] }
     };
 }
 
-pub(super) use say;
+/// Like `say!`, for a sentence with the count `{n}`.
+macro_rules! say_n {
+    ($count:expr, $singular:literal, $plural:literal $(, $name:ident = $value:expr)* $(,)?) => {{
+        let n = $crate::advice::count($count);
+        let english = if n == $crate::advice::Value::Count(1) { $singular } else { $plural };
+        $crate::advice::Sentence { key: $plural, english, values: vec![("n", n) $(, (stringify!($name), $value))*] }
+    }};
+}
+
+pub(super) use {say, say_n};
 
 /// A sentence before its translation. `Display` writes it in English, without links and without control characters.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sentence {
+    /// The key of the translation: the template, or its plural form.
+    pub key: &'static str,
     /// The template.
     pub english: &'static str,
     /// The value of each placeholder and link.
@@ -42,6 +53,10 @@ pub enum Value {
     Count(u64),
     /// Milliseconds.
     Duration(i64),
+    /// A time in milliseconds since 1970, and its age.
+    Time(i64, i64),
+    /// A size.
+    Bytes(u64),
     /// Events a second.
     Rate(f64),
     /// A fraction from 0 to 1.
@@ -92,6 +107,8 @@ impl fmt::Display for Value {
             Value::Number(number) => number.to_string(),
             Value::Count(count) => grouped((*count).into()),
             Value::Duration(ms) => duration(*ms, ENGLISH_UNITS),
+            Value::Time(at_ms, age_ms) => time(*at_ms, *age_ms),
+            Value::Bytes(bytes) => sized(*bytes as f64),
             Value::Rate(per_second) => rate(*per_second),
             Value::Share(fraction) => format!("{:.0} %", fraction * 100.0),
             Value::Link(_) => String::new(),
@@ -121,6 +138,26 @@ pub fn rate(rate: f64) -> String {
         ..9.95 => format!("{rate:.1}").trim_end_matches(".0").to_owned(),
         _ => grouped(rate.round() as i128),
     }
+}
+
+/// Formats a size in decimal units: `20.4 GB`.
+pub fn sized(bytes: f64) -> String {
+    let sign = if bytes <= -0.5 { "−" } else { "" };
+    let (mut size, mut unit) = (bytes.abs(), "B");
+    for larger in ["kB", "MB", "GB", "TB", "PB", "EB"] {
+        if size >= 999.5 {
+            (size, unit) = (size / 1000.0, larger);
+        }
+    }
+    let decimals = usize::from(unit != "B" && size < 99.95);
+    format!("{sign}{size:.decimals$} {unit}")
+}
+
+/// Formats a time: `14:32 UTC`. The clock alone does not identify a time of another day.
+fn time(at_ms: i64, age_ms: i64) -> String {
+    let of_day = at_ms.rem_euclid(DAY_MS);
+    let clock = format!("{:02}:{:02} UTC", of_day / HOUR_MS, of_day % HOUR_MS / MINUTE_MS);
+    if age_ms < DAY_MS { clock } else { format!("{clock} ({} ago)", duration(age_ms, ENGLISH_UNITS)) }
 }
 
 /// The units for [`duration`]: a day, several days, hours, minutes and seconds.

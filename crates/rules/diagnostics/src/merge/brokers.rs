@@ -68,7 +68,8 @@ impl BrokerHistories {
             let disks = reading.iter().flat_map(|reading| &reading.disks);
             let disks = disks.filter_map(|disk| Some(history.disks.get(&disk.path)?.describe(id, disk, sample)));
             let process = reading.map(|reading| reading.process.clone());
-            Broker { id, state, leader_partitions: 0, traffic: None, process, disks: disks.collect() }
+            let condition = reading.map(|reading| reading.condition.clone()).unwrap_or_default();
+            Broker { id, state, leader_partitions: 0, traffic: None, process, disks: disks.collect(), condition }
         };
         layout.brokers.iter().zip(self.0.values()).map(describe).collect()
     }

@@ -48,7 +48,7 @@ impl Merger {
     pub fn draft(&mut self, now_ms: i64, layout: &Layout, mut readings: BTreeMap<i32, Reading>) -> Draft {
         let windows = self.brokers.advance(layout, &readings, now_ms);
         let topics = topics::merge(layout, &readings, &windows, &self.previous, now_ms);
-        let mut sample = Sample { at_ms: now_ms, topics, ..Sample::default() };
+        let mut sample = Sample { at_ms: now_ms, topics, contact: layout.contact.clone(), ..Sample::default() };
         sample.brokers = self.brokers.describe(layout, &readings, &sample);
         sample.totals = Totals { produce_latency_ms: self.brokers.produce_latency_ms(&readings), ..Totals::default() };
         let groups = groups::draft(&mut readings, &sample, &self.previous);

@@ -8,9 +8,9 @@ use protocol::Uuid;
 use super::Cursor;
 use super::brokers::Window;
 use crate::history::Day;
-use crate::topic::{TrafficHistory, known_sum, known_total};
+use crate::topic::{TrafficHistory, known_sum};
 use crate::{
-    Counters, Health, Layout, LogReading, Partition, PartitionLayout, Reading, Sample, Topic, TopicLayout,
+    Counters, Health, Layout, LogExtent, LogReading, Partition, PartitionLayout, Reading, Sample, Topic, TopicLayout,
     TopicReading, Traffic,
 };
 
@@ -35,13 +35,17 @@ pub(super) fn merge(
         }
     }
     let (mut earlier, mut partitions) = (Cursor::new(&previous.topics, |topic| &topic.name), Vec::new());
+    let unreachable = &layout.contact.unreachable;
     let merge = |layout: &TopicLayout| {
+        let stalling = layout.in_sync_replicas.iter().filter(|(_, broker)| unreachable.contains(broker));
+        let stalled: Vec<i32> = stalling.map(|(partition, _)| *partition).collect();
         let before = earlier.find(&layout.name).filter(|before| before.id == layout.id);
         let led = by_id.get(&layout.id).map_or(&[][..], Vec::as_slice);
         partitions.clear();
         partitions.extend(layout.partitions.iter().map(|partition| {
             let before = before.and_then(|before| before.partition(partition.partition));
-            merge_partition(partition, leaders_log(partition, led), before)
+            let is_stalled = partition.leader.is_some() && stalled.binary_search(&partition.partition).is_ok();
+            Partition { is_stalled, ..merge_partition(partition, leaders_log(partition, led), before) }
         }));
         let mut topic = sum(layout, &partitions);
         topic.retention = led.first().map(|led| led.reading.retention).or_else(|| before?.retention);
@@ -58,6 +62,7 @@ pub(super) fn merge(
 /// Returns a topic with the sums of its partitions, but without the partitions.
 fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
     let logs = || partitions.iter().map(|partition| partition.log.as_ref());
+    let total = |of: fn(&LogExtent) -> u64| logs().try_fold(0, |sum: u64, log| Some(sum.saturating_add(of(log?))));
     Topic {
         name: layout.name.clone(),
         id: layout.id,
@@ -66,8 +71,8 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
         partitions: Vec::new(),
         health: partitions.iter().fold(Health::default(), |sum, partition| sum + partition.health()),
         traffic: known_sum(partitions.iter().map(|partition| partition.traffic)),
-        size_bytes: known_total(logs().map(|log| Some(log?.size_bytes))),
-        messages: known_total(logs().map(|log| Some(log?.messages()))),
+        size_bytes: total(|log| log.size_bytes),
+        messages: total(LogExtent::messages),
         last_append_ms: logs().filter_map(|log| log?.last_append_ms).max(),
         known_since_ms: 0,
         absent_replicas: layout.absent_replicas.clone(),
@@ -93,11 +98,11 @@ fn merge_partition(
     log: Option<(&LogReading, Window)>,
     before: Option<&Partition>,
 ) -> Partition {
-    let PartitionLayout { partition, leader, replicas, in_sync } = *layout;
+    let PartitionLayout { partition, leader, replicas, in_sync, is_lost } = *layout;
     // The counters of a new partition start at 0. The counters of another leader are not comparable.
     let baseline =
         before.map_or(Some(Counters::default()), |before| before.baseline.filter(|_| before.leader == leader));
-    let unreported = Partition { partition, leader, replicas, in_sync, baseline, ..Partition::default() };
+    let unreported = Partition { partition, leader, replicas, in_sync, is_lost, baseline, ..Partition::default() };
     let Some((log, window)) = log else { return unreported };
     let earlier = before.and_then(|before| before.traffic);
     let is_unchanged = baseline == Some(log.counters);

@@ -58,13 +58,24 @@ enum BrokerState {
 /// # Errors
 /// Fails after the timeout, and at once if the cluster rejects the client.
 pub async fn run(args: &Wait, brokers: &Brokers) -> Result<(), Failure> {
-    let (begin, timeout) = (Instant::now(), Duration::from_secs(args.timeout_seconds));
+    let summary = until_healthy(brokers, Instant::now(), Duration::from_secs(args.timeout_seconds)).await?;
+    Ok(writeln!(io::stdout(), "{summary}")?)
+}
+
+/// Like [`run`], but returns the summary. The time counts from `begin`.
+pub async fn until_healthy(brokers: &Brokers, begin: Instant, timeout: Duration) -> Result<String, Failure> {
     let mut cluster = reach(brokers, begin, timeout).await?;
     let survey = wait(&mut cluster, begin, timeout).await?;
     let partitions: usize = survey.topics.iter().map(|topic| topic.partitions.len()).sum();
     let (brokers, voters) = (survey.brokers.len(), survey.quorum.current_voters.len());
     let counts = format!("Brokers: {brokers}, controllers: {voters}, partitions: {partitions}");
-    Ok(writeln!(io::stdout(), "All nodes run, and all replicas are in sync. {counts}.")?)
+    Ok(format!("All nodes run, and all replicas are in sync. {counts}."))
+}
+
+/// Returns the failure of a wait that has reached its time limit.
+pub fn not_healthy(timeout: Duration, obstacles: &str) -> Failure {
+    let advice = "Do not stop a node. Check the logs of the nodes, or raise --timeout-seconds";
+    Failure::failed(format!("the cluster is not healthy after {} s: {obstacles}. {advice}", timeout.as_secs()))
 }
 
 /// Connects to the first broker that responds. The only bootstrap server can be the node that is starting.
@@ -95,11 +106,7 @@ async fn wait(cluster: &mut Cluster, begin: Instant, timeout: Duration) -> Resul
         };
         if let Some(obstacles) = obstacles {
             if begin.elapsed() >= timeout {
-                let advice = "Do not stop a node. Check the logs of the nodes, or raise --timeout-seconds";
-                let seconds = timeout.as_secs();
-                return Err(Failure::failed(format!(
-                    "the cluster is not healthy after {seconds} s: {obstacles}. {advice}"
-                )));
+                return Err(not_healthy(timeout, &obstacles));
             }
             if reported.elapsed() >= REPORT_EVERY {
                 reported = Instant::now();

@@ -103,10 +103,10 @@ pub(crate) struct NextRecords {
 }
 
 impl NextRecords {
-    /// Removes the entries that the last scrape did not use.
-    fn begin(&mut self) {
+    /// Removes the entries that the last scrape did not use. A scrape must not wait for a hanging disk, so it then uses only the cache.
+    fn begin(&mut self, has_hanging_disk: bool) {
         self.known = std::mem::take(&mut self.used);
-        self.lookups = 0;
+        self.lookups = if has_hanging_disk { LOOKUPS_MAX } else { 0 };
     }
 
     /// Returns the timestamp of the next record from an offset on, or `now_ms` if only transaction markers follow.
@@ -217,7 +217,7 @@ fn lags(
     next_records: &mut NextRecords,
     now_ms: i64,
 ) -> [Family; 3] {
-    next_records.begin();
+    next_records.begin(broker.node.health.has_hanging_disk.get());
     let mut offsets = Family::gauge("kafka_consumergroup_current_offset", "Committed offset of the group");
     let mut records =
         Family::gauge("kafka_consumergroup_lag", "Offsets between the committed offset and the high watermark");

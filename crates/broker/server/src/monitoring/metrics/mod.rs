@@ -8,6 +8,7 @@ mod cluster;
 mod dead_letters;
 mod directories;
 mod family;
+mod faults;
 mod groups;
 mod partitions;
 mod quotas;
@@ -88,6 +89,7 @@ fn of_serving(
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));
     families.extend(directories::of_directories(&serving.log_dirs));
+    families.extend(faults::of_node(broker));
     families.extend(dead_letters::of_groups(broker));
     families.extend(groups::of_groups(broker, groups, ends, next_records, now_ms));
     families

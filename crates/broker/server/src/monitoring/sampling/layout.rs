@@ -9,21 +9,24 @@ pub(super) fn of(image: &Image) -> Layout {
     let ids = image.cluster.brokers().map(|known| known.broker_id);
     let brokers: Vec<_> = ids.map(|id| (id, image.cluster.is_active(id))).collect();
     let is_active = |id: i32| brokers.binary_search(&(id, true)).is_ok();
-    let topics = image.topics.iter().map(|topic| of_topic(topic, &is_active)).collect();
-    Layout { brokers, topics }
+    let topics = image.topics.iter().map(|topic| of_topic(image, topic, &is_active)).collect();
+    Layout { brokers, topics, ..Layout::default() }
 }
 
-fn of_topic(topic: &Topic, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
+fn of_topic(image: &Image, topic: &Topic, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
     let mut partitions = Vec::with_capacity(topic.partition_count());
-    let mut absent_replicas = Vec::new();
+    let (mut absent_replicas, mut in_sync_replicas) = (Vec::new(), Vec::new());
     for (number, partition) in topic.partitions() {
         let replicas = || expected_replicas(partition);
         let is_in_sync = |id: &i32| partition.isr.contains(id) && is_active(*id);
         absent_replicas.extend(replicas().filter(|id| !is_in_sync(id)).map(|id| (number, id)));
+        in_sync_replicas.extend(replicas().filter(is_in_sync).map(|id| (number, id)));
+        // A partition with a single replica keeps its leader while the broker is away.
+        let leader = Some(partition.leader).filter(|id| is_active(*id));
         partitions.push(PartitionLayout {
             partition: number,
-            // A partition with a single replica keeps its leader while the broker is away.
-            leader: Some(partition.leader).filter(|id| is_active(*id)),
+            leader,
+            is_lost: leader.is_none() && controller::empty_leader(image, partition).is_some(),
             replicas: replicas().count().try_into().unwrap_or(u16::MAX),
             in_sync: replicas().filter(is_in_sync).count().try_into().unwrap_or(u16::MAX),
         });
@@ -34,6 +37,7 @@ fn of_topic(topic: &Topic, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
         is_internal: is_internal(&topic.name),
         partitions,
         absent_replicas,
+        in_sync_replicas,
     }
 }
 

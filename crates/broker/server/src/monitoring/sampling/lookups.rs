@@ -32,7 +32,7 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
             }
         }
     });
-    if !on_disk.is_empty() {
+    if !on_disk.is_empty() && !broker.node.health.has_hanging_disk.get() {
         let in_time = on_disk.into_iter().take_while(|_| uptime() < deadline);
         run_blocking(|| in_time.for_each(|(led, offset, lookup)| *lookup = next_message(&led.log, offset)));
     }
@@ -41,6 +41,9 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
 
 /// Returns the most frequent key before each position.
 pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<HotKey>> {
+    if broker.node.health.has_hanging_disk.get() {
+        return vec![None; positions.len()];
+    }
     let deadline = uptime() + TIME_MAX;
     let count = |position: &Position| {
         let led =

@@ -1,13 +1,15 @@
-//! Takes the sample for the console and for `yeoul lag`: every minute, and every 5 seconds while somebody looks.
+//! Takes the sample for the console, `yeoul lag` and `yeoul status`: every minute, and every 5 seconds while somebody looks.
 //! A broker without a console starts at the first request for a report.
 //!
 //! 1. A single task asks each broker for its counters, offsets, groups and disks. It waits at most a second.
+//!    It also asks the active controller for its voters, and then probes the nodes that did not answer.
 //! 2. `diagnostics::Merger` (pure) derives rates and lag. The leaders look up the timestamps of the groups' next messages.
 //!    If a group is behind, they also count the keys of hot partitions, and the coordinators name open transactions.
 //! 3. Each page restricts the newest sample to the ACLs of its viewer.
 //!
 //! See `docs/decisions/console-sample.md`.
 
+mod contact;
 mod groups;
 mod layout;
 mod lookups;
@@ -40,6 +42,9 @@ use schedule::{Cost, SMALL_ENTRIES};
 
 /// A page waits for a running sample and for the next sample. Each of them can wait a second for a silent broker.
 const PAGE_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// `yeoul status` waits longer than a page, because it must not show an older sample.
+const FRESH_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The state that pages share with the sampling task.
 pub(crate) struct Sampler {
@@ -93,12 +98,16 @@ impl Sampler {
             |taken: &Taken| taken.sample.topics.len() == topic_count && taken.cost.accepts(taken.started.elapsed());
         let is_fresh = self.newest.get().as_ref().is_some_and(is_usable);
         let demand = if is_fresh { self.change_demand.load(Ordering::Acquire) } else { self.demand() };
+        // After the time limit, the page shows an older sample with its time.
+        drop(timeout(PAGE_WAIT_MAX, self.satisfying(demand)).await);
+        self.newest.get().map(|taken| taken.sample)
+    }
+
+    async fn satisfying(&self, demand: u64) -> Option<Arc<Sample>> {
         self.wake.notify_one();
         let mut newest = self.newest.subscribe();
         let satisfied = newest.wait_for(|taken| taken.as_ref().is_some_and(|taken| taken.demands >= demand));
-        // After the time limit, the page shows an older sample with its time.
-        drop(timeout(PAGE_WAIT_MAX, satisfied).await);
-        self.newest.get().map(|taken| taken.sample)
+        Some(satisfied.await.ok()??.sample)
     }
 
     /// Waits until the next sample is due. `since` is the start of the last sample, and `satisfied` counts its demands.
@@ -159,6 +168,13 @@ pub(crate) async fn newest(broker: &Arc<Broker>) -> Option<Arc<Sample>> {
     start(broker);
     let topic_count = broker.node.published().image.topics.len();
     broker.monitoring.sampler.look(topic_count).await
+}
+
+/// Returns a sample with all resources that has started after this call. `None` if that takes longer than [`FRESH_WAIT_MAX`].
+pub(crate) async fn fresh(broker: &Arc<Broker>) -> Option<Arc<Sample>> {
+    start(broker);
+    let sampler = &broker.monitoring.sampler;
+    timeout(FRESH_WAIT_MAX, sampler.satisfying(sampler.demand())).await.ok()?
 }
 
 /// Returns the sample without the resources that a client may not describe.

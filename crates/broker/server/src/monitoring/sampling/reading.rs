@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use diagnostics::{
-    Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, Reading, Retention, TopicReading,
+    Condition, Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, Reading, Retention,
+    TopicReading,
 };
 use host::Clock;
 use protocol::ApiKey;
@@ -48,6 +49,11 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
         groups,
         is_loading_groups,
         delays: broker.meters.readers.delays(broker.node.host.clock.monotonic().as_secs()),
+        condition: Condition {
+            has_hanging_disk: broker.node.health.has_hanging_disk.get(),
+            is_isolated: broker.node.health.is_isolated.get(),
+            faults: broker.partitions.replicas.faults.all(),
+        },
     }
 }
 
@@ -142,6 +148,7 @@ fn read_disk(broker: &Broker, directory: &ConfiguredDirectory) -> DiskReading {
         };
     };
     let state = if opened.is_full() { DiskState::Full } else { DiskState::Online };
-    let space = opened.dir.space().ok().map(|space| (space.total_bytes, space.usable_bytes));
+    let space = if broker.node.health.has_hanging_disk.get() { None } else { opened.dir.space().ok() };
+    let space = space.map(|space| (space.total_bytes, space.usable_bytes));
     DiskReading { path, state, space, ..DiskReading::default() }
 }

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use diagnostics::{Draft, Layout, Merger, Position, Reading, Sample, Transaction, Wire};
+use futures::future::join;
 use protocol::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::schedule::Cost;
-use super::{by_size, layout, lookups, reading};
+use super::{by_size, contact, layout, lookups, reading};
 use crate::Broker;
 use crate::coordinators::transactions::hanging::ask_coordinators;
 use crate::node::inspect::Kind;
@@ -34,7 +35,7 @@ impl Rounds {
     pub(super) async fn next(&mut self, broker: &Arc<Broker>) -> (Arc<Sample>, Cost) {
         let (started, mut waited) = (Instant::now(), Duration::ZERO);
         self.update_layout(broker);
-        let readings = self.readings(broker, &mut waited).await;
+        let readings = self.ask_nodes(broker, &mut waited).await;
         let partitions: usize = self.layout.topics.iter().map(|topic| topic.partitions.len()).sum();
         let entries = partitions + readings.values().map(reading::group_entries).sum::<usize>();
         let now_ms = broker.node.host.clock.now_ms();
@@ -57,6 +58,17 @@ impl Rounds {
             let partitions = published.image.topics.iter().map(|topic| topic.partition_count()).sum();
             self.layout = by_size(partitions, || layout::of(&published.image));
         }
+    }
+
+    /// Returns the readings, and notes in the layout which nodes answer.
+    async fn ask_nodes(&mut self, broker: &Arc<Broker>, waited: &mut Duration) -> BTreeMap<i32, Reading> {
+        let timed = async { (self.readings(broker, waited).await, Instant::now()) };
+        let (quorum, (readings, read)) = join(contact::ask_controller(&broker.node, WAIT_MAX), timed).await;
+        let silent = self.layout.brokers.iter().filter(|(id, is_active)| *is_active && !readings.contains_key(id));
+        let silent = silent.map(|(id, _)| *id).collect();
+        self.layout.contact = contact::probe(&broker.node, quorum, silent).await;
+        *waited += read.elapsed();
+        readings
     }
 
     async fn readings(&self, broker: &Arc<Broker>, waited: &mut Duration) -> BTreeMap<i32, Reading> {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use client::Connection;
 use futures::future::join_all;
 use protocol::ErrorCode;
 use protocol::messages::AlterPartitionRequest;
@@ -13,7 +12,6 @@ use replica::{LeaderMove, MoveReason};
 use super::proposals::{PROPOSALS_MAX, answers};
 use super::{LocalReplica, PartitionId, Replicas, by_topic};
 use crate::node::Node;
-use crate::node::outgoing::Route;
 
 /// A broker that accepts no connection within this time counts as unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,10 +34,16 @@ async fn send(node: &Node, replicas: &Replicas, moves: &[(PartitionId, LeaderMov
             moves.iter().map(|&((topic_id, number), wish)| (topic_id, controller::leader_move(number, wish)));
         let topics = by_topic(partitions, |topic_id, partitions| TopicData { topic_id, partitions });
         let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
+        let before = node.quorum.image();
         let answers = node.ask_controller(&request).await.map(answers).unwrap_or_default();
         for (id, wish) in moves {
             match (replicas.get(*id), answers.get(id)) {
-                (Some(replica), Some(Ok(_))) => report(&replica, wish.reason),
+                (Some(replica), Some(Ok(_))) => {
+                    report(&replica, wish.reason);
+                    let known = before.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
+                    let (leader, now_ms) = (known.map_or(-1, |known| known.leader), node.host.clock.uptime_ms());
+                    replicas.faults.leader_moved(&replica, leader, wish.reason, now_ms);
+                }
                 (Some(replica), Some(Err(ErrorCode::InvalidRequest))) => replica.moves_unsupported(),
                 _ => {}
             }
@@ -73,7 +77,7 @@ async fn confirm_unreachable(
     let partition = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
     let brokers = moves.iter().filter_map(|(id, _)| partition(*id)).flat_map(|known| known.replicas.iter().copied());
     let brokers: BTreeSet<i32> = brokers.filter(|id| *id != node.id).collect();
-    let probes = join_all(brokers.into_iter().map(async |id| (id, accepts_connection(node, id).await)));
+    let probes = join_all(brokers.into_iter().map(async |id| (id, node.reaches_broker(id, PROBE_TIMEOUT).await)));
     let answers = BTreeMap::from_iter(probes.await);
     let answers = |id: &&i32| answers.get(id) == Some(&true);
     moves.retain(|(id, _)| {
@@ -82,10 +86,4 @@ async fn confirm_unreachable(
         })
     });
     moves
-}
-
-async fn accepts_connection(node: &Node, broker_id: i32) -> bool {
-    let Some(address) = node.inter_broker_address(&node.quorum.image(), broker_id) else { return false };
-    let options = node.client_options(Route::InterBroker, format!("broker-{}-probe", node.id), PROBE_TIMEOUT);
-    Connection::open(&address.to_string(), options).await.is_ok()
 }

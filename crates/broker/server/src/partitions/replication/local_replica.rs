@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use config::{BrokerConfig, TopicConfig};
+use diagnostics::Fault;
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::{ErrorCode, Uuid};
@@ -367,6 +368,13 @@ impl LocalReplica {
             );
         }
         self.execute(&mut state, records)
+    }
+
+    /// Returns the fault of this follower, or those of this leader's followers, with the ids of their brokers.
+    pub(super) fn faults(&self, now_ms: i64) -> Vec<(Fault, i32)> {
+        let rules = &self.state.lock().rules;
+        let own = rules.keeps_records().then_some((Fault::KeepsRecords, self.shared.node_id));
+        rules.slow_followers(now_ms).map(|id| (Fault::SlowFollower, id)).chain(own).collect()
     }
 
     pub(super) fn moves_unsupported(&self) {

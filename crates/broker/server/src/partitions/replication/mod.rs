@@ -9,6 +9,7 @@
 //! | `truncations` | removes the records that the leader does not have, and saves committed ones first |
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
 //! | `leader_moves` | a task that asks the controller for another leader, if this one lacks records, is unreachable or is slow |
+//! | `faults` | the faults of the replicas, for the console and the metrics |
 //! | `withdrawals` | a task that leaves the ISR while the disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
@@ -20,6 +21,7 @@
 //! 3. The offset in its next fetch tells the leader that the record is on disk. The leader raises the high watermark, and answers acks=all.
 //! 4. If a follower falls behind or catches up, the leader proposes a new ISR to the active controller, with AlterPartition.
 
+mod faults;
 mod fetch_plan;
 mod fetcher;
 mod lanes;
@@ -43,6 +45,7 @@ use replica::{LeaderMove, Quota};
 use storage::{LeadershipError, Log, LogDir};
 use tokio::task::JoinSet;
 
+use self::faults::Faults;
 use self::fetcher::{FetcherId, FetcherInbox};
 pub(crate) use self::local_replica::{LocalReplica, Role};
 use self::move_pace::MovePace;
@@ -69,6 +72,7 @@ pub(crate) struct Replicas {
     /// `follower.replication.throttled.rate`, which the fetchers share.
     follower_quota: Mutex<Quota<FetcherId>>,
     move_pace: Mutex<MovePace>,
+    pub(crate) faults: Faults,
 }
 
 /// The parts that all replicas share. The inboxes pass effects to the tasks that use the network.
@@ -104,6 +108,7 @@ impl Replicas {
             leader_quota: Mutex::default(),
             follower_quota: Mutex::default(),
             move_pace: Mutex::default(),
+            faults: Faults::default(),
         })
     }
 
@@ -213,7 +218,9 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
             Some((opened.id, (mean_ns / 1_000_000).cast_signed()))
         };
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
-        replicas.all().iter().for_each(|replica| replica.tick(&write_ms));
+        let all = replicas.all();
+        all.iter().for_each(|replica| replica.tick(&write_ms));
+        replicas.faults.update(node.id, &all, directories, node.host.clock.uptime_ms());
     }
 }
 

@@ -3,6 +3,7 @@
 mod brokers;
 mod causes;
 mod groups;
+mod outages;
 mod payloads;
 mod topics;
 
@@ -46,6 +47,7 @@ struct Cluster {
     brokers: BTreeMap<i32, Reading>,
     silent: BTreeSet<i32>,
     down: BTreeSet<i32>,
+    contact: Contact,
     /// Replaces the result of each lookup.
     forced_lookup: Option<Lookup>,
     /// The answer of the coordinators for each producer.
@@ -69,6 +71,7 @@ impl Cluster {
             brokers: (1..=3).map(|id| (id, broker.clone())).collect(),
             silent: BTreeSet::new(),
             down: BTreeSet::new(),
+            contact: Contact::default(),
             forced_lookup: None,
             transaction: None,
             positions: Vec::new(),
@@ -183,17 +186,19 @@ impl Cluster {
             };
             for (ModelPartition { leader, in_sync, .. }, partition) in topic.partitions.iter().zip(0..) {
                 layout.absent_replicas.extend((1..=3).filter(|id| !in_sync.contains(id)).map(|id| (partition, id)));
+                layout.in_sync_replicas.extend(in_sync.iter().map(|id| (partition, *id)));
                 layout.partitions.push(PartitionLayout {
                     partition,
                     leader: *leader,
                     replicas: 3,
                     in_sync: in_sync.len() as u16,
+                    is_lost: in_sync.is_empty(),
                 });
             }
             layout
         };
         let brokers = (1..=3).map(|id| (id, !self.down.contains(&id))).collect();
-        Layout { brokers, topics: self.topics.iter().map(topic).collect() }
+        Layout { brokers, topics: self.topics.iter().map(topic).collect(), contact: self.contact.clone() }
     }
 
     fn reading(&self, id: i32) -> Reading {

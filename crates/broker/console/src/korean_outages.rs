@@ -1,0 +1,139 @@
+//! The Korean advice for nodes and replicas that do not work.
+
+pub(crate) const TEXTS: &[(&str, &str)] = &[
+    (
+        "If it runs, its own console names the cause, such as a hanging disk.",
+        "실행 중이라면 그 브로커의 콘솔에서 디스크 멈춤 같은 원인을 확인할 수 있습니다.",
+    ),
+    ("No active controller answers", "응답하는 활성 컨트롤러가 없습니다"),
+    (
+        "No active controller answers, and {n} partitions do not work",
+        "응답하는 활성 컨트롤러가 없어 파티션 {n}개가 동작하지 않습니다",
+    ),
+    (
+        "Controllers that answer: {some} of {all}. The cluster needs {majority}.",
+        "컨트롤러 {all}대 중 {some}대만 응답합니다. 클러스터에는 {majority}대가 필요합니다.",
+    ),
+    (
+        "A majority of the controllers answers, but they have not elected a leader.",
+        "컨트롤러 과반수가 응답하지만 리더를 선출하지 못했습니다.",
+    ),
+    (
+        "Running producers and consumers work until a broker stops. Topics and leaders cannot change.",
+        "실행 중인 프로듀서와 컨슈머는 브로커가 멈추기 전까지 동작합니다. 토픽과 리더는 바꿀 수 없습니다.",
+    ),
+    (
+        "No controller can replace the missing brokers, so messages with `acks=all` fail, and consumers get no new messages.",
+        "빠진 브로커를 대체할 컨트롤러가 없어 `acks=all` 메시지는 실패하고 컨슈머는 새 메시지를 받지 못합니다.",
+    ),
+    (
+        "Start the controllers. If they run, check their logs and the network.",
+        "컨트롤러를 시작하세요. 이미 실행 중이라면 로그와 네트워크를 확인하세요.",
+    ),
+    (
+        "If this lasts, check the logs of the controllers, and the network between them.",
+        "이 상태가 계속되면 컨트롤러의 로그와 컨트롤러 사이의 네트워크를 확인하세요.",
+    ),
+    (
+        "Start node {id}. If it runs, check its log and the network.",
+        "{id}번 노드를 시작하세요. 이미 실행 중이라면 로그와 네트워크를 확인하세요.",
+    ),
+    (
+        "Start the nodes {ids}. If they run, check their logs and the network.",
+        "{ids}번 노드를 시작하세요. 이미 실행 중이라면 로그와 네트워크를 확인하세요.",
+    ),
+    (
+        "If only broker {id} is cut off, the other brokers still work: check them with `yeoul status`.",
+        "{id}번 브로커만 고립되었다면 다른 브로커는 계속 동작합니다. `yeoul status` 명령으로 다른 브로커를 확인하세요.",
+    ),
+    (
+        "{n} partitions commit no messages until the controller or their leaders remove the missing replicas.",
+        "컨트롤러나 리더가 빠진 복제본을 제외할 때까지 파티션 {n}개가 메시지를 커밋하지 못합니다.",
+    ),
+    ("Broker {id} accepts no connection", "{id}번 브로커에 연결할 수 없습니다"),
+    ("The brokers {ids} accept no connection", "{ids}번 브로커에 연결할 수 없습니다"),
+    (
+        "If this lasts, check the network between the brokers.",
+        "이 상태가 계속되면 브로커 사이의 네트워크를 확인하세요.",
+    ),
+    (
+        "If a broker's disks are gone for good, start it empty with `yeoul server FILE --replace --accept-data-loss`. An unclean election can then bring the partitions back.",
+        "브로커의 디스크를 영영 잃었다면 `yeoul server FILE --replace --accept-data-loss` 명령으로 빈 상태에서 시작하세요. 그러면 언클린 리더 선출로 파티션을 되살릴 수 있습니다.",
+    ),
+    (
+        "Otherwise, accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
+        "그렇지 않다면 파티션마다 유실을 받아들여야 합니다. 다음 명령은 {topic} 토픽의 {partition}번 파티션을 빈 상태로 되살립니다:",
+    ),
+    ("{n} partitions have lost all their replicas", "파티션 {n}개가 복제본을 모두 잃었습니다"),
+    (
+        "No broker has their log directories, so their producers and consumers fail.",
+        "로그 디렉터리가 남은 브로커가 없어 프로듀서와 컨슈머가 실패합니다.",
+    ),
+    (
+        "If a disk has only failed or is not mounted, repair it, and restart its broker.",
+        "디스크가 고장 났거나 마운트되지 않았을 뿐이라면 복구한 뒤 브로커를 다시 시작하세요.",
+    ),
+    ("A disk of broker {id} hangs", "{id}번 브로커의 디스크가 멈췄습니다"),
+    (
+        "It has finished no write for `broker.session.timeout.ms`. The broker gives up its partitions and its clients, unless it is the last broker.",
+        "`broker.session.timeout.ms` 동안 쓰기를 하나도 끝내지 못했습니다. 마지막 브로커가 아니라면 파티션을 넘기고 클라이언트 연결을 끊습니다.",
+    ),
+    ("The figures of its own console can be outdated.", "이 브로커의 콘솔에 나오는 수치는 최신이 아닐 수 있습니다."),
+    (
+        "Check the disk and the kernel's log. The broker returns by itself when the disk has worked for a while.",
+        "디스크와 커널 로그를 확인하세요. 디스크가 한동안 정상으로 동작하면 브로커가 스스로 복귀합니다.",
+    ),
+    ("Broker {id} is cut off", "{id}번 브로커가 고립되었습니다"),
+    (
+        "Neither a controller nor a follower answers it, so it rejects writes to partitions that can have another leader.",
+        "컨트롤러도 팔로워도 응답하지 않아, 다른 리더가 있을 수 있는 파티션에 대한 쓰기를 거부합니다.",
+    ),
+    ("Check the network of broker {id}.", "{id}번 브로커의 네트워크를 확인하세요."),
+    ("Controller {id} is down or behind", "{id}번 컨트롤러가 중단되었거나 뒤처져 있습니다"),
+    (
+        "This affects {n} partitions, such as partition {partition} of {topic}.",
+        "{topic} 토픽의 {partition}번 파티션을 포함해 파티션 {n}개가 영향을 받습니다.",
+    ),
+    ("Check the disks and the network of broker {id}.", "{id}번 브로커의 디스크와 네트워크를 확인하세요."),
+    (
+        "Broker {id} has committed messages that their leader lacks",
+        "리더에 없는 커밋된 메시지가 {id}번 브로커에 있습니다",
+    ),
+    (
+        "It keeps them, and stays out of sync until a complete replica leads. After 10 minutes, it may truncate and save them.",
+        "이 브로커는 메시지를 보존하며, 온전한 복제본이 리더가 될 때까지 동기화하지 않습니다. 10분이 지나면 메시지를 따로 저장하고 잘라낼 수 있습니다.",
+    ),
+    (
+        "Start the brokers in the column `Elr`, and stop the broker of the leader:",
+        "`Elr` 열에 있는 브로커를 시작하고 리더 브로커를 중지하세요:",
+    ),
+    ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
+    (
+        "The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days.",
+        "언클린 리더 선출이나 백업 복원 뒤에 리더에 이 메시지가 없었습니다. 브로커가 사본을 7일 동안 보관합니다.",
+    ),
+    (
+        "To read them, run `yeoul dump-log --print-data-log --files FILE` on that machine, for each `.saved` file in {path}.",
+        "메시지를 읽으려면 그 서버에서 {path} 안의 `.saved` 파일마다 `yeoul dump-log --print-data-log --files FILE` 명령을 실행하세요.",
+    ),
+    ("Broker {id} is too slow to stay in sync", "{id}번 브로커가 너무 느려 동기화에서 제외되었습니다"),
+    (
+        "It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace.",
+        "`acks=all` 메시지를 지연시켜 리더가 이 브로커 없이 진행합니다. 속도를 되찾으면 스스로 복귀합니다.",
+    ),
+    ("Broker {id} had lost committed messages", "{id}번 브로커에서 커밋된 메시지가 사라졌었습니다"),
+    (
+        "A complete replica has replaced it as the leader during the last hour. No message is lost.",
+        "지난 1시간 안에 온전한 복제본이 리더를 넘겨받았습니다. 유실된 메시지는 없습니다.",
+    ),
+    (
+        "Find out whether the disk of broker {id} was restored from a backup, or has lost writes.",
+        "{id}번 브로커의 디스크가 백업에서 복원되었는지, 쓰기를 잃었는지 확인하세요.",
+    ),
+    ("Followers could not reach broker {id}", "팔로워가 {id}번 브로커에 연결하지 못했습니다"),
+    (
+        "Another replica has replaced it as the leader during the last hour.",
+        "지난 1시간 안에 다른 복제본이 리더를 넘겨받았습니다.",
+    ),
+    ("Broker {id} gave up leading because of its disk", "{id}번 브로커가 디스크 문제로 리더를 넘겼습니다"),
+];

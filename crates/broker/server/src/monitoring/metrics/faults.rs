@@ -1,0 +1,66 @@
+//! Metrics of a node that runs but cannot work, and of replicas with faults.
+
+use diagnostics::Fault;
+use metadata::Index;
+use replica::MoveReason;
+
+use super::family::{Family, Value};
+use crate::Broker;
+
+const FAULT_METRICS: [(&str, &str, Fault); 3] = [
+    (
+        "yeoul_replicas_keeping_records",
+        "Followers that keep committed records which their leader lacks",
+        Fault::KeepsRecords,
+    ),
+    (
+        "yeoul_saved_truncations",
+        "Directories with committed records that a follower has truncated",
+        Fault::SavedRecords,
+    ),
+    (
+        "yeoul_slow_followers",
+        "Followers that this leader keeps out of the ISR because they are slow",
+        Fault::SlowFollower,
+    ),
+];
+
+const MOVE_REASONS: [(&str, MoveReason); 3] = [
+    ("lacks_records", MoveReason::LacksRecords),
+    ("unreachable", MoveReason::Unreachable),
+    ("unfit", MoveReason::Unfit),
+];
+
+pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
+    let (health, faults) = (&broker.node.health, &broker.partitions.replicas.faults);
+    let (found, published) = (faults.all(), broker.node.published());
+    let leaderless = published.image.topics.indexed(Index::Leaderless);
+    let lost = leaderless.filter(|(_, _, partition)| controller::empty_leader(&published.image, partition).is_some());
+    let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);
+    let mut moves =
+        Family::counter("yeoul_leader_moves", "Leaders that the controller has replaced at the request of this broker");
+    for (label, reason) in MOVE_REASONS {
+        moves.add(vec![("reason", label.to_owned())], Value::Counter(faults.move_count(reason)));
+    }
+    let mut families = vec![
+        gauge(
+            "yeoul_disk_hanging",
+            "Whether a disk of this node finishes no write",
+            Value::flag(health.has_hanging_disk.get()),
+        ),
+        gauge(
+            "yeoul_broker_isolated",
+            "Whether neither a controller nor a follower answers",
+            Value::flag(health.is_isolated.get()),
+        ),
+        gauge(
+            "yeoul_lost_partitions",
+            "Partitions whose replicas have all lost their log directories",
+            Value::whole(lost.count()),
+        ),
+        moves,
+    ];
+    let count = |fault| Value::whole(found.iter().filter(|replica| replica.fault == fault).count());
+    families.extend(FAULT_METRICS.map(|(name, help, fault)| gauge(name, help, count(fault))));
+    families
+}

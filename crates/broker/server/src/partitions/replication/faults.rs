@@ -1,0 +1,73 @@
+//! The faults of replicas, for the console and the metrics. Readers get a copy, because a replica can wait for a hanging disk.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use diagnostics::{Fault, ReplicaFault};
+use host::threads::Mutex;
+use replica::MoveReason;
+use storage::Log;
+
+use super::{LocalReplica, PartitionId};
+use crate::log_dirs::directories::Directories;
+
+/// A former leader has its fault for this time. The controller pauses its preferred elections for as long.
+const MOVE_MS: i64 = 3_600_000;
+
+#[derive(Default)]
+pub(crate) struct Faults(Mutex<Found>);
+
+#[derive(Default)]
+struct Found {
+    current: Vec<ReplicaFault>,
+    /// The last move of each partition, with its uptime.
+    moves: BTreeMap<PartitionId, (i64, ReplicaFault)>,
+    move_counts: BTreeMap<i8, u64>,
+}
+
+impl Faults {
+    /// Returns the faults that the last tick has found, and the recent moves.
+    pub(crate) fn all(&self) -> Vec<ReplicaFault> {
+        let found = self.0.lock();
+        found.current.iter().chain(found.moves.values().map(|(_, fault)| fault)).cloned().collect()
+    }
+
+    /// Returns how often the controller has moved a leader at the request of this broker.
+    pub(crate) fn move_count(&self, reason: MoveReason) -> u64 {
+        self.0.lock().move_counts.get(&(reason as i8)).copied().unwrap_or(0)
+    }
+
+    pub(super) fn leader_moved(&self, replica: &LocalReplica, former_leader: i32, reason: MoveReason, now_ms: i64) {
+        let fault = match reason {
+            MoveReason::LacksRecords => Fault::LeaderLackedRecords,
+            MoveReason::Unreachable => Fault::LeaderUnreachable,
+            MoveReason::Unfit => Fault::LeaderUnfit,
+        };
+        let mut found = self.0.lock();
+        found.moves.insert(replica.id, (now_ms, of_log(&replica.log(), fault, former_leader)));
+        *found.move_counts.entry(reason as i8).or_default() += 1;
+    }
+
+    pub(super) fn update(&self, node_id: i32, replicas: &[Arc<LocalReplica>], directories: &Directories, now_ms: i64) {
+        let saved = directories.online().flat_map(|opened| opened.dir.cut_record_dirs());
+        let mut current: Vec<_> = saved.filter_map(|dir| of_saved_records(&dir, node_id)).collect();
+        for replica in replicas {
+            current.extend(replica.faults(now_ms).into_iter().map(|(fault, id)| of_log(&replica.log(), fault, id)));
+        }
+        let mut found = self.0.lock();
+        found.current = current;
+        found.moves.retain(|_, (at_ms, _)| now_ms - *at_ms < MOVE_MS);
+    }
+}
+
+fn of_log(log: &Log, fault: Fault, broker: i32) -> ReplicaFault {
+    ReplicaFault { fault, broker, topic: Arc::clone(&log.id().topic), partition: log.id().partition, path: None }
+}
+
+/// The name of the directory is `TOPIC-PARTITION.ID-stray`.
+fn of_saved_records(dir: &Path, broker: i32) -> Option<ReplicaFault> {
+    let (topic, partition) = dir.file_stem()?.to_str()?.rsplit_once('-')?;
+    let (partition, path) = (partition.parse().ok()?, Some(dir.display().to_string()));
+    Some(ReplicaFault { fault: Fault::SavedRecords, broker, topic: topic.into(), partition, path })
+}

@@ -1,0 +1,188 @@
+//! The advice for nodes and replicas that do not work.
+
+use std::collections::BTreeSet;
+
+use super::{Advice, Command, Sentence, Value, count, name, number, say, say_n};
+use crate::{Fault, ReplicaFault};
+
+/// The nodes that a sentence names.
+const NODES_MAX: usize = 8;
+
+/// Returns a list such as `2, 3`.
+pub fn node_ids(nodes: &[i32]) -> String {
+    let ids: Vec<_> = nodes.iter().take(NODES_MAX).map(i32::to_string).collect();
+    ids.join(", ") + if nodes.len() > NODES_MAX { ", …" } else { "" }
+}
+
+fn ids(nodes: &[i32]) -> Value {
+    Value::Name(node_ids(nodes))
+}
+
+pub(super) fn restart(brokers: &[i32]) -> Sentence {
+    match brokers {
+        [] => say!("Check the brokers and their disks."),
+        [id] => say!("Start broker {id}, or check its log.", id = number(*id)),
+        _ => say!("Start the brokers {ids}, or check their logs.", ids = ids(brokers)),
+    }
+}
+
+pub(super) fn no_controller(
+    voters: usize,
+    controllers: &[i32],
+    brokers: &[i32],
+    partitions: usize,
+    isolated: Option<i32>,
+) -> Advice {
+    let advice = Advice::new(match partitions {
+        0 => say!("No active controller answers"),
+        _ => say_n!(
+            partitions,
+            "No active controller answers, and {n} partition does not work",
+            "No active controller answers, and {n} partitions do not work"
+        ),
+    });
+    let (running, majority) = (voters - controllers.len(), voters / 2 + 1);
+    let cause = (voters > 0).then(|| match running < majority {
+        true => say!(
+            "Controllers that answer: {some} of {all}. The cluster needs {majority}.",
+            some = count(running),
+            all = count(voters),
+            majority = count(majority)
+        ),
+        false => say!("A majority of the controllers answers, but they have not elected a leader."),
+    });
+    let effect = match partitions {
+        0 => say!("Running producers and consumers work until a broker stops. Topics and leaders cannot change."),
+        _ => say!(
+            "No controller can replace the missing brokers, so messages with `acks=all` fail, and consumers get no new messages."
+        ),
+    };
+    let absent = Vec::from_iter(controllers.iter().chain(brokers).copied().collect::<BTreeSet<_>>());
+    let start = match absent[..] {
+        _ if voters == 0 && absent.is_empty() => {
+            say!("Start the controllers. If they run, check their logs and the network.")
+        }
+        [] => say!("If this lasts, check the logs of the controllers, and the network between them."),
+        [id] => say!("Start node {id}. If it runs, check its log and the network.", id = number(id)),
+        _ => say!("Start the nodes {ids}. If they run, check their logs and the network.", ids = ids(&absent)),
+    };
+    let cut_off = isolated.map(|id| {
+        say!(
+            "If only broker {id} is cut off, the other brokers still work: check them with `yeoul status`.",
+            id = number(id)
+        )
+    });
+    advice.because(cause).because(effect).then(start).then_all(cut_off.map(Into::into))
+}
+
+pub(super) fn unreachable(brokers: &[i32], partitions: usize) -> Advice {
+    let waiting = say_n!(
+        partitions,
+        "{n} partition commits no messages until the controller or its leader removes the missing replicas.",
+        "{n} partitions commit no messages until the controller or their leaders remove the missing replicas."
+    );
+    Advice::new(match brokers {
+        [id] => say!("Broker {id} accepts no connection", id = number(*id)),
+        _ => say!("The brokers {ids} accept no connection", ids = ids(brokers)),
+    })
+    .because((partitions > 0).then_some(waiting))
+    .then(restart(brokers))
+    .then(say!("If this lasts, check the network between the brokers."))
+}
+
+pub(super) fn no_leader(partitions: usize, topic: &str, more_topics: usize, brokers: &[i32]) -> Advice {
+    Advice::new(say_n!(partitions, "{n} partition has no leader", "{n} partitions have no leader"))
+        .because(match more_topics {
+            0 => say!("Producers and consumers of {topic} fail.", topic = name(topic)),
+            _ => say_n!(
+                more_topics,
+                "Producers and consumers of {topic} and {n} more topic fail.",
+                "Producers and consumers of {topic} and {n} more topics fail.",
+                topic = name(topic)
+            ),
+        })
+        .then(restart(brokers))
+        .then(say!(
+            "If a broker's disks are gone for good, start it empty with `yeoul server FILE --replace --accept-data-loss`. An unclean election can then bring the partitions back."
+        ))
+}
+
+pub(super) fn lost(partitions: usize, topic: &str, partition: i32, connection: &[String]) -> Advice {
+    let elect = Command::new("leader-election", connection).option("--election-type", "unclean");
+    let accept = say!(
+        "Otherwise, accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
+        partition = number(partition),
+        topic = name(topic)
+    );
+    Advice::new(say_n!(
+        partitions,
+        "{n} partition has lost all its replicas",
+        "{n} partitions have lost all their replicas"
+    ))
+    .because(say!("No broker has their log directories, so their producers and consumers fail."))
+    .then(say!("If a disk has only failed or is not mounted, repair it, and restart its broker."))
+    .then(accept.run(elect.option("--topic", topic).option("--partition", partition)))
+}
+
+pub(super) fn hanging_disk(id: i32) -> Advice {
+    Advice::new(say!("A disk of broker {id} hangs", id = number(id)))
+        .because(say!("It has finished no write for `broker.session.timeout.ms`. The broker gives up its partitions and its clients, unless it is the last broker."))
+        .because(say!("The figures of its own console can be outdated."))
+        .then(say!("Check the disk and the kernel's log. The broker returns by itself when the disk has worked for a while."))
+}
+
+pub(super) fn isolated(id: i32) -> Advice {
+    Advice::new(say!("Broker {id} is cut off", id = number(id)))
+        .because(say!("Neither a controller nor a follower answers it, so it rejects writes to partitions that can have another leader."))
+        .then(say!("Check the network of broker {id}.", id = number(id)))
+}
+
+pub(super) fn controller_down(id: i32, up_to_date: usize, voters: usize) -> Advice {
+    Advice::new(say!("Controller {id} is down or behind", id = number(id)))
+        .because(say!(
+            "{some} of {all} controllers are up to date. The cluster works as long as {majority} are.",
+            some = count(up_to_date),
+            all = count(voters),
+            majority = count(voters / 2 + 1)
+        ))
+        .then(say!("Start node {id}. If it runs, check its log and the network.", id = number(id)))
+}
+
+pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connection: &[String]) -> Advice {
+    let id = || number(first.broker);
+    let about = |headline| {
+        Advice::new(headline).because(say_n!(
+            partitions,
+            "This affects partition {partition} of {topic}.",
+            "This affects {n} partitions, such as partition {partition} of {topic}.",
+            partition = number(first.partition),
+            topic = name(&first.topic)
+        ))
+    };
+    let check_machine = say!("Check the disks and the network of broker {id}.", id = id());
+    match first.fault {
+        Fault::KeepsRecords => about(say!("Broker {id} has committed messages that their leader lacks", id = id()))
+            .because(say!("It keeps them, and stays out of sync until a complete replica leads. After 10 minutes, it may truncate and save them."))
+            .then(say!("Start the brokers in the column `Elr`, and stop the broker of the leader:").run(
+                Command::new("topics", connection).flag("--describe").option("--topic", &first.topic),
+            )),
+        Fault::SavedRecords => about(say!("Broker {id} has truncated committed messages", id = id()))
+            .because(say!("The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days."))
+            .then(say!(
+                "To read them, run `yeoul dump-log --print-data-log --files FILE` on that machine, for each `.saved` file in {path}.",
+                path = name(first.path.as_deref().unwrap_or_default())
+            )),
+        Fault::SlowFollower => about(say!("Broker {id} is too slow to stay in sync", id = id()))
+            .because(say!("It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace."))
+            .then(check_machine),
+        Fault::LeaderLackedRecords => about(say!("Broker {id} had lost committed messages", id = id()))
+            .because(say!("A complete replica has replaced it as the leader during the last hour. No message is lost."))
+            .then(say!("Find out whether the disk of broker {id} was restored from a backup, or has lost writes.", id = id())),
+        Fault::LeaderUnreachable => about(say!("Followers could not reach broker {id}", id = id()))
+            .because(say!("Another replica has replaced it as the leader during the last hour."))
+            .then(say!("Check the network of broker {id}.", id = id())),
+        Fault::LeaderUnfit => about(say!("Broker {id} gave up leading because of its disk", id = id()))
+            .because(say!("Another replica has replaced it as the leader during the last hour."))
+            .then(check_machine),
+    }
+}

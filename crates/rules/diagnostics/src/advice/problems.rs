@@ -1,0 +1,224 @@
+//! The advice for each problem. The headline says what is wrong, the evidence gives the cause and the effect, and the steps help.
+
+use super::outages::{self, restart};
+use super::{Advice, Sentence, Value, count, name, number, say, say_n};
+use crate::{GrowingTopic, Lag, Problem, Sample, Shortage};
+
+impl Sample {
+    /// Returns the advice for a problem of this sample. `connection` has the words that connect a command to the cluster.
+    pub fn explain(&self, problem: &Problem, connection: &[String]) -> Advice {
+        match problem {
+            Problem::NoController { voters, controllers, brokers, partitions, isolated } => {
+                outages::no_controller(*voters, controllers, brokers, *partitions, *isolated)
+            }
+            Problem::BrokersUnreachable { brokers, partitions } => outages::unreachable(brokers, *partitions),
+            Problem::PartitionsLost { partitions, topic, partition } => {
+                outages::lost(*partitions, topic, *partition, connection)
+            }
+            Problem::DiskHangs { broker } => outages::hanging_disk(*broker),
+            Problem::BrokerIsolated { broker } => outages::isolated(*broker),
+            Problem::ControllerDown { controller, up_to_date, voters } => {
+                outages::controller_down(*controller, *up_to_date, *voters)
+            }
+            Problem::FaultyReplicas { partitions, first } => outages::faulty_replicas(*partitions, first, connection),
+            Problem::NoLeader { partitions, topic, more_topics, brokers } => {
+                outages::no_leader(*partitions, topic, *more_topics, brokers)
+            }
+            Problem::ProducersFail { partitions, topic, in_sync, in_sync_min, brokers } => {
+                producers_fail(*partitions, topic, (*in_sync, *in_sync_min), brokers)
+            }
+            Problem::BrokerDown { broker, since_ms, partitions, in_sync, replicas, clients_work } => {
+                let missing = (*partitions > 0).then_some((*partitions, *in_sync, *replicas));
+                broker_down(*broker, self.time(*since_ms), missing, *clients_work)
+            }
+            Problem::DiskFailed { broker, path, error, since_ms, partitions } => {
+                disk_failed(*broker, path, error, self.time(*since_ms), *partitions)
+            }
+            Problem::DiskFull { broker, path, partitions } => {
+                Advice::new(say!("Disk {path} of broker {id} is full", path = name(path), id = number(*broker)))
+                    .because(say_n!(
+                        *partitions,
+                        "Producers to {n} partition fail. Delete messages or add space.",
+                        "Producers to {n} partitions fail. Delete messages or add space."
+                    ))
+            }
+            Problem::DiskNearlyFull { broker, path, free_bytes } => {
+                Advice::new(say!("Disk {path} of broker {id} is nearly full", path = name(path), id = number(*broker)))
+                    .because(say!(
+                        "It has only {size} free. Delete messages or add space.",
+                        size = Value::Bytes(*free_bytes)
+                    ))
+            }
+            Problem::DiskFills { broker, path, in_ms, growth_bytes_per_day, growing_topic, spare_disk } => {
+                let growth = growth(*growth_bytes_per_day, growing_topic.as_ref());
+                disk_fills(*broker, path, *in_ms, growth, spare_disk.as_ref())
+            }
+            Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),
+            Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned } => self
+                .loses_messages(group, *in_ms)
+                .because(behind(*lag))
+                .because(retention(topic, *retention_ms, *retention_bytes))
+                .then(prevent_loss(*is_abandoned)),
+            Problem::LostMessages { group, topic, messages, since_ms, is_abandoned } => {
+                lost_messages(group, topic, *messages, self.time(*since_ms)).then(prevent_loss(*is_abandoned))
+            }
+            Problem::SharedGroup { group, first, second } => {
+                Advice::new(say!("Two applications share group {group}", group = name(group))).because(say!(
+                    "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
+                    first = name(first),
+                    second = name(second)
+                ))
+            }
+        }
+    }
+
+    fn time(&self, ms: Option<i64>) -> Option<Value> {
+        ms.map(|ms| Value::Time(ms, self.at_ms.saturating_sub(ms)))
+    }
+
+    /// The headline names the cause of the lag, if it is known.
+    fn loses_messages(&self, id: &str, in_ms: i64) -> Advice {
+        let diagnosed = self.group(id).map(|group| self.advice(group, &[])).filter(|advice| advice.cause.is_some());
+        let (group, time) = (name(id), Value::Duration(in_ms));
+        match (diagnosed.map(|advice| Advice::new(advice.headline)), in_ms) {
+            (None, ..1000) => Advice::new(say!("{group} can lose unread messages at any moment", group = group)),
+            (None, _) => Advice::new(say!("{group} loses unread messages in {time}", group = group, time = time)),
+            (Some(cause), ..1000) => {
+                cause.because(say!("{group} can lose unread messages at any moment.", group = group))
+            }
+            (Some(cause), _) => {
+                cause.because(say!("{group} loses unread messages in {time}.", group = group, time = time))
+            }
+        }
+    }
+}
+
+fn producers_fail(partitions: usize, topic: &str, (in_sync, min): (u16, u16), brokers: &[i32]) -> Advice {
+    Advice::new(say_n!(partitions, "Producers to {n} partition fail", "Producers to {n} partitions fail"))
+        .because(say_n!(
+            in_sync,
+            "Only {n} replica of topic {topic} is in sync, and `min.insync.replicas` is {min}.",
+            "Only {n} replicas of topic {topic} are in sync, and `min.insync.replicas` is {min}.",
+            topic = name(topic),
+            min = number(min)
+        ))
+        .because(say!("The leaders reject messages with `acks=all`."))
+        .then(if brokers.is_empty() { say!("Lower the setting, or add replicas.") } else { restart(brokers) })
+}
+
+/// `missing` has the number of its partitions, and the in-sync replicas and all replicas of the most affected one.
+fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>, clients_work: bool) -> Advice {
+    let mut advice = Advice::new(match since {
+        Some(time) => say!("Broker {id} is down since {time}", id = number(id), time = time),
+        None => say!("Broker {id} is down", id = number(id)),
+    });
+    if let Some((partitions, some, all)) = missing {
+        advice = advice
+            .because(say_n!(partitions, "{n} partition lacks a replica.", "{n} partitions lack a replica."))
+            .because(say!(
+                "The most affected partition has {some} of {all} replicas in sync.",
+                some = number(some),
+                all = number(all)
+            ))
+            .because(clients_work.then(|| say!("Producers and consumers work.")));
+    }
+    advice.then(restart(&[id])).then(say!("If it runs, its own console names the cause, such as a hanging disk."))
+}
+
+fn disk_failed(id: i32, path: &str, error: &str, since: Option<Value>, partitions: usize) -> Advice {
+    Advice::new(say!("Disk {path} of broker {id} failed", path = name(path), id = number(id)))
+        .because(match since {
+            Some(time) => say!("Error at {time}: {error}.", time = time, error = name(error)),
+            None => say!("Error: {error}.", error = name(error)),
+        })
+        .because(say_n!(partitions, "It held {n} replica.", "It held {n} replicas."))
+        .then(say!("Replace the disk, then restart broker {id}.", id = number(id)))
+}
+
+fn disk_fills(id: i32, path: &str, in_ms: i64, growth: Sentence, spare: Option<&(String, u64)>) -> Advice {
+    let (path, time) = (name(path), Value::Duration(in_ms));
+    let spare =
+        spare.map(|(path, free)| say!("Disk {path} has {size} free.", path = name(path), size = Value::Bytes(*free)));
+    Advice::new(say!("Disk {path} of broker {id} is full in {time}", path = path, id = number(id), time = time))
+        .because(growth)
+        .because(spare)
+}
+
+fn growth(bytes_per_day: i64, topic: Option<&GrowingTopic>) -> Sentence {
+    let Some(GrowingTopic { topic, bytes_per_day: of_topic, never_deletes }) = topic else {
+        return say!("Its used space grows by {size} a day.", size = Value::Bytes(bytes_per_day.unsigned_abs()));
+    };
+    let (topic, size) = (name(topic), Value::Bytes(*of_topic));
+    if *never_deletes {
+        say!("{topic} adds {size} a day and never deletes messages.", topic = topic, size = size)
+    } else {
+        say!("{topic} adds {size} a day.", topic = topic, size = size)
+    }
+}
+
+fn budget_exhausted(id: i32, shortage: &Shortage) -> Advice {
+    let amount = |units: u64| if shortage.budget == "requests" { count(units) } else { Value::Bytes(units) };
+    Advice::new(say!(
+        "Clients exhausted the budget `{budget}` of broker {id}",
+        budget = name(&shortage.budget),
+        id = number(id)
+    ))
+    .because(say!(
+        "During the last 5 minutes, client {client} ({principal}, {address}) held the largest part: {held} of {max}.",
+        client = name(&shortage.client_id),
+        principal = name(&shortage.principal),
+        address = name(&shortage.address),
+        held = amount(shortage.holder_used.min(shortage.max)),
+        max = amount(shortage.max)
+    ))
+    .then(match &*shortage.budget {
+        "response_bytes" => say!("Check that the client reads its responses, or give the broker more memory."),
+        "requests" => {
+            say!("Check the client, or raise `queued.max.requests` in server.properties and restart the broker.")
+        }
+        _ => say!("Check the client, or raise `queued.max.request.bytes` in server.properties and restart the broker."),
+    })
+}
+
+fn lost_messages(group: &str, topic: &str, messages: u64, since: Option<Value>) -> Advice {
+    Advice::new(say_n!(
+        messages,
+        "{group} lost {n} unread message",
+        "{group} lost {n} unread messages",
+        group = name(group)
+    ))
+    .because(match since {
+        Some(time) => say!("Topic {topic} deleted them between {time} and now.", topic = name(topic), time = time),
+        None => say!("Topic {topic} deleted them before the group read them.", topic = name(topic)),
+    })
+}
+
+fn behind(lag: Lag) -> Option<Sentence> {
+    match lag {
+        Lag::Exact { ms } => Some(say!("It is {time} behind.", time = Value::Duration(ms))),
+        Lag::About { ms } => Some(say!("It is about {time} behind.", time = Value::Duration(ms))),
+        Lag::Unknown { .. } => None,
+    }
+}
+
+/// Names the limit at which a topic deletes messages.
+fn retention(topic: &str, ms: Option<i64>, bytes: Option<u64>) -> Option<Sentence> {
+    Some(match ms {
+        Some(ms) => {
+            say!("Topic {topic} deletes messages after {time}.", topic = name(topic), time = Value::Duration(ms))
+        }
+        None => say!(
+            "Topic {topic} deletes the oldest messages of a partition above {size}.",
+            topic = name(topic),
+            size = Value::Bytes(bytes?)
+        ),
+    })
+}
+
+fn prevent_loss(is_abandoned: bool) -> Sentence {
+    if is_abandoned {
+        say!("The group has no members. Start its consumers, or delete it.")
+    } else {
+        say!("Check the consumers, or raise the retention.")
+    }
+}

@@ -1,0 +1,171 @@
+//! The answer of a broker to `yeoul status`. All texts are English, and contain no control characters.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::report::{CONNECTION_BYTES_MAX, step};
+use super::{ReportedStep, printable};
+use crate::problem::is_absent;
+use crate::{Broker, BrokerState, DiskState, Problem, Quorum, Sample, Severity};
+
+const PROBLEMS_MAX: usize = 100;
+
+/// The nodes and the problems of a cluster. It covers the topics and groups that the caller may describe.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StatusReport {
+    /// Whether each partition has a leader that accepts messages with acks=all.
+    pub clients_work: bool,
+    /// Whether all nodes run and all replicas are in sync, also those of hidden topics. `None` without `Describe` on the cluster.
+    pub can_stop_node: Option<bool>,
+    /// `None` if the answering broker cannot know it.
+    pub has_active_controller: Option<bool>,
+    /// The brokers and the voters, ordered by id.
+    pub nodes: Vec<NodeStatus>,
+    /// The number of partitions.
+    pub partitions: usize,
+    /// The partitions with a leader and all replicas in sync.
+    pub partitions_in_sync: usize,
+    /// The problems, worst first.
+    pub problems: Vec<ReportedProblem>,
+    /// The number of further problems, for which the list has no room.
+    pub omitted: usize,
+}
+
+/// A broker or a voter.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeStatus {
+    /// The node id.
+    pub id: i32,
+    /// The address for the caller. `None` for a node that is only a controller.
+    pub address: Option<String>,
+    /// Whether the node runs.
+    pub state: NodeState,
+    /// `active`, `follower` or `behind`, or `voter` while no controller is active. `None` for other nodes.
+    pub controller: Option<String>,
+    /// The number of partitions that the metadata assigns to this leader. `None` for a node that is only a controller.
+    pub leads: Option<usize>,
+    /// The version of Yeoul, if the broker has answered.
+    pub version: Option<String>,
+}
+
+/// The state of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeState {
+    /// The node answers.
+    Running,
+    /// The broker accepts connections, but has sent no figures. It is busy, or it is another program or version.
+    Silent,
+    /// The node accepts no connection, or does not follow the active controller.
+    Unreachable,
+    /// The broker is fenced or shuts down.
+    Down,
+}
+
+/// A problem with the texts of the console.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReportedProblem {
+    /// The urgency.
+    pub severity: Severity,
+    /// Says what is wrong.
+    pub title: String,
+    /// The cause and the effect.
+    pub evidence: Vec<String>,
+    /// The remedies.
+    pub steps: Vec<ReportedStep>,
+    /// The problem as data, as in the console's API. `None` after decoding.
+    #[serde(skip_deserializing)]
+    pub facts: Option<Problem>,
+}
+
+impl Sample {
+    /// Returns the report without `can_stop_node`, or `None` if `connection` is too long. `address` returns the address of a broker.
+    pub fn status_report(
+        &self,
+        connection: &[String],
+        address: impl Fn(i32) -> Option<String>,
+    ) -> Option<StatusReport> {
+        if connection.iter().map(|word| word.len() + 1).sum::<usize>() > CONNECTION_BYTES_MAX {
+            return None;
+        }
+        let voters = self.voters();
+        let ids: BTreeSet<i32> = self.brokers.iter().map(|it| it.id).chain(voters.iter().map(|it| it.0)).collect();
+        let node = |id| {
+            let (broker, voter) = (self.broker(id), voters.iter().find(|voter| voter.0 == id));
+            NodeStatus {
+                id,
+                address: address(id).map(|address| printable(&address)),
+                state: self.node_state(id, voter.is_some_and(|voter| voter.2)),
+                controller: voter.map(|voter| voter.1.to_owned()),
+                leads: broker.map(|broker| broker.leader_partitions),
+                version: broker.and_then(|broker| Some(printable(&broker.process.as_ref()?.version))),
+            }
+        };
+        Some(StatusReport {
+            clients_work: self.totals.health.failing() == 0 && !self.brokers.iter().any(leads_without_disk),
+            can_stop_node: None,
+            has_active_controller: self.contact.quorum.is_active(),
+            nodes: ids.into_iter().map(node).collect(),
+            partitions: self.totals.health.partitions,
+            partitions_in_sync: self.totals.health.in_sync,
+            problems: self.problems.iter().take(PROBLEMS_MAX).map(|it| self.reported(it, connection)).collect(),
+            omitted: self.problems.len().saturating_sub(PROBLEMS_MAX),
+        })
+    }
+
+    /// Whether all nodes work and all replicas are in sync, so that an operator can stop a node.
+    pub fn can_stop_node(&self) -> bool {
+        let (quorum, health) = (&self.contact.quorum, self.totals.health);
+        let works = |broker: &Broker| {
+            !is_absent(self, broker.id) && !broker.condition.has_hanging_disk && !broker.condition.is_isolated
+        };
+        quorum.is_active() == Some(true)
+            && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
+            && self.brokers.iter().all(works)
+            && health.in_sync == health.partitions
+    }
+
+    /// Returns the id and the role of each voter, and whether it works.
+    fn voters(&self) -> Vec<(i32, &'static str, bool)> {
+        if let Quorum::Absent(voters) = &self.contact.quorum {
+            return voters.iter().map(|(id, answers)| (*id, "voter", *answers)).collect();
+        }
+        let controllers = self.contact.quorum.controllers().iter();
+        let role = |is_leader, is_up_to_date| match (is_leader, is_up_to_date) {
+            (true, _) => "active",
+            (false, true) => "follower",
+            (false, false) => "behind",
+        };
+        controllers.map(|it| (it.id, role(it.is_leader, it.is_up_to_date), it.is_up_to_date)).collect()
+    }
+
+    fn node_state(&self, id: i32, works_as_voter: bool) -> NodeState {
+        match self.broker(id).map(|broker| broker.state) {
+            Some(BrokerState::Down { .. }) => NodeState::Down,
+            Some(BrokerState::Running) => NodeState::Running,
+            Some(BrokerState::Silent) if !is_absent(self, id) => NodeState::Silent,
+            None if works_as_voter => NodeState::Running,
+            _ => NodeState::Unreachable,
+        }
+    }
+
+    fn reported(&self, problem: &Problem, connection: &[String]) -> ReportedProblem {
+        let advice = self.explain(problem, connection);
+        ReportedProblem {
+            severity: problem.severity(),
+            title: advice.headline.to_string(),
+            evidence: advice.evidence.iter().map(ToString::to_string).collect(),
+            steps: advice.steps.iter().map(step).collect(),
+            facts: Some(problem.clone()),
+        }
+    }
+}
+
+/// Such a broker hands over its partitions if it can. Those that it still leads accept no messages.
+fn leads_without_disk(broker: &Broker) -> bool {
+    let is_full = broker.disks.iter().any(|disk| disk.state == DiskState::Full && disk.partitions > 0);
+    broker.leader_partitions > 0 && (is_full || broker.condition.has_hanging_disk)
+}

@@ -1,0 +1,119 @@
+//! Nodes that are dead, silent or faulty, and the report of `yeoul status`.
+
+use super::*;
+use crate::advice::{NodeState, StatusReport};
+
+/// Returns a quorum of these voters, led by the first.
+fn active(voters: &[(i32, bool)]) -> Quorum {
+    let voter = |&(id, is_up_to_date): &(i32, bool)| Controller { id, is_leader: id == voters[0].0, is_up_to_date };
+    Quorum::Active(voters.iter().map(voter).collect())
+}
+
+fn healthy() -> Cluster {
+    let mut cluster = Cluster::new().with_topic("a", &[0, 5, 5]).with_topic("b", &[1]);
+    cluster.contact.quorum = active(&[(1, true), (2, true), (3, true)]);
+    cluster
+}
+
+fn report(sample: &Sample) -> StatusReport {
+    sample.status_report(&["-b".to_owned(), "host:1".to_owned()], |_| None).unwrap()
+}
+
+/// Returns all texts of the only problem.
+fn text(sample: &Sample) -> String {
+    let [problem] = &report(sample).problems[..] else { panic!("{:?}", sample.problems) };
+    let steps = problem.steps.iter().flat_map(|step| [Some(step.text.clone()), step.command.clone()]).flatten();
+    let sentences: Vec<_> = problem.evidence.iter().cloned().chain(steps).collect();
+    format!("{:?}: {}. {}", problem.severity, problem.title, sentences.join(" "))
+}
+
+#[test]
+fn a_healthy_cluster_can_spare_a_node() {
+    let sample = healthy().sample();
+    assert!(sample.problems.is_empty() && report(&sample).clients_work && sample.can_stop_node());
+}
+
+#[test]
+fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_first() {
+    let mut cluster = healthy();
+    cluster.down.insert(2);
+    cluster.topics.values_mut().flat_map(|topic| &mut topic.partitions).for_each(|it| it.in_sync = vec![1, 3]);
+    cluster.partition("a", 1).leader = Some(3);
+    assert!(text(&cluster.sample()).contains("Producers and consumers work."));
+    cluster.silent.insert(3);
+    cluster.contact = Contact { quorum: Quorum::Absent(vec![(1, true), (2, false), (3, false)]), unreachable: vec![3] };
+    let sample = cluster.after(5);
+    assert_eq!(
+        text(&sample),
+        "Critical: No active controller answers, and 4 partitions do not work. Controllers that answer: 1 of 3. The cluster needs 2. \
+         No controller can replace the missing brokers, so messages with `acks=all` fail, and consumers get no new messages. \
+         Start the nodes 2, 3. If they run, check their logs and the network."
+    );
+    let states: Vec<_> = report(&sample).nodes.iter().map(|node| node.state).collect();
+    assert_eq!(states, [NodeState::Running, NodeState::Down, NodeState::Unreachable]);
+    assert!(!report(&sample).clients_work && !sample.can_stop_node());
+    assert_eq!((sample.topic("a").unwrap().messages, sample.topic("a").unwrap().size_bytes), (None, None));
+    cluster.broker(1).condition.is_isolated = true;
+    assert!(text(&cluster.after(5)).contains("If only broker 1 is cut off"));
+}
+
+#[test]
+fn clients_work_without_separate_controllers() {
+    let mut cluster = healthy();
+    cluster.contact.quorum = active(&[(4, true), (5, true), (6, false)]);
+    let sample = cluster.sample();
+    assert!(text(&sample).starts_with("Warning: Controller 6 is down or behind. 2 of 3") && !sample.can_stop_node());
+    cluster.contact.quorum = Quorum::Absent(vec![(4, true), (5, false), (6, false)]);
+    cluster.broker(3).condition.is_isolated = true;
+    let sample = cluster.sample();
+    assert!(text(&sample).contains("Running producers and consumers work") && !text(&sample).contains("cut off"));
+    assert!(report(&sample).clients_work && report(&sample).nodes.len() == 6);
+    let restricted = sample.visible_to(Permissions { cluster: false, ..EVERYTHING });
+    assert!(text(&restricted).contains("Start the controllers.") && report(&restricted).nodes.len() == 3);
+}
+
+#[test]
+fn a_silent_broker_stalls_its_partitions_only_if_it_accepts_no_connection() {
+    let mut cluster = healthy();
+    cluster.partition("b", 0).in_sync = vec![1, 2];
+    cluster.silent.insert(3);
+    assert!(cluster.sample().problems.is_empty() && report(&cluster.sample()).clients_work);
+    cluster.contact.unreachable = vec![3];
+    let sample = cluster.sample();
+    assert_eq!(sample.problems, [Problem::BrokersUnreachable { brokers: vec![3], partitions: 3 }]);
+    assert!(!report(&sample).clients_work && report(&only_topic(&sample, "b")).clients_work);
+}
+
+#[test]
+fn only_a_lost_partition_gets_the_advice_to_discard_its_messages() {
+    let mut cluster = healthy();
+    cluster.partition("a", 2).leader = None;
+    assert!(!text(&cluster.sample()).contains("leader-election"));
+    cluster.partition("a", 2).in_sync.clear();
+    let command = "yeoul leader-election -b host:1 --election-type unclean --topic a --partition 2";
+    assert!(text(&cluster.sample()).ends_with(command));
+}
+
+#[test]
+fn a_hanging_disk_stops_clients_while_its_broker_leads() {
+    let mut cluster = healthy();
+    cluster.broker(3).condition.has_hanging_disk = true;
+    let sample = cluster.sample();
+    assert!(text(&sample).starts_with("Critical: A disk of broker 3 hangs") && !report(&sample).clients_work);
+    cluster.partition("a", 2).leader = Some(1);
+    assert!(report(&cluster.sample()).clients_work && !cluster.sample().can_stop_node());
+}
+
+#[test]
+fn the_faults_of_a_broker_are_one_problem_for_each_kind_and_name_only_visible_topics() {
+    for fault in Fault::ALL {
+        let mut cluster = healthy();
+        let of = |topic: &str, partition| ReplicaFault { fault, broker: 3, topic: topic.into(), partition, path: None };
+        cluster.broker(1).condition.faults = vec![of("a", 0), of("b", 0)];
+        cluster.broker(2).condition.faults = vec![of("a", 1), of("a", 0)];
+        let sample = cluster.sample();
+        assert!(text(&sample).contains("This affects 3 partitions, such as partition 0 of a."));
+        assert!(text(&only_topic(&sample, "b")).contains("This affects partition 0 of b."));
+        assert_eq!(sample.visible_to(Permissions { cluster: false, ..EVERYTHING }).problems, []);
+    }
+}

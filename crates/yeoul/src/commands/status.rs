@@ -1,0 +1,163 @@
+//! `yeoul status`: shows the nodes and the problems of a cluster. A broker applies the rules of `diagnostics`.
+
+mod text;
+
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use client::{ClientError, Cluster, Connection, ReportKind};
+use diagnostics::advice::{Command, StatusReport};
+use protocol::ErrorCode;
+use protocol::messages::MetadataRequest;
+use tokio::time::{sleep, timeout};
+use yeoul_tools::HELP;
+use yeoul_tools::connection::{Brokers, block_on};
+use yeoul_tools::terminal::failure::{Failure, say};
+use yeoul_tools::terminal::progress::waiting;
+use yeoul_tools::terminal::table::{Form, Output};
+
+use super::{lag, migrate};
+
+/// The time for a connection, and for the repetitions of a request. An operator in an outage needs a quick answer.
+const CONNECT_MAX: Duration = Duration::from_secs(5);
+/// A broker waits up to 10 seconds for its sample.
+const REPORT_MAX: Duration = Duration::from_secs(12);
+/// The number of further brokers that the command asks, and the time for the connection to each.
+const SECOND_OPINIONS_MAX: usize = 3;
+const SECOND_CONNECT_MAX: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(250);
+
+const EXAMPLES: &str = "\
+  yeoul status
+  yeoul status --bootstrap-server 127.0.0.1:9092 --output json
+  yeoul status --wait --timeout-seconds 600";
+
+/// Shows the nodes, and each problem with its cause and the next step, as the console does. Exits with 0 if producers and consumers can
+/// work, and otherwise with 1. Needs a Yeoul broker.
+#[derive(Debug, clap::Args)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct StatusArgs {
+    /// First wait until all nodes run and all replicas are in sync, so that you can stop a node
+    #[arg(long)]
+    wait: bool,
+    /// Exit with 1 if --wait has not ended after this time
+    #[arg(long, value_name = "SECONDS", default_value_t = 1800, requires = "wait")]
+    timeout_seconds: u64,
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+/// A report, and its JSON as the broker wrote it.
+struct Answer {
+    report: StatusReport,
+    json: Bytes,
+}
+
+/// Asks a broker, and prints its answer.
+pub fn run(args: &StatusArgs) -> Result<(), Failure> {
+    block_on(async {
+        let answer = if args.wait { wait(args).await? } else { ask(&args.brokers).await? };
+        let Some(Answer { report, json }) = answer else { return without_yeoul(args) };
+        if args.wait {
+            say(format_args!("{}", text::CAN_STOP));
+        }
+        let text = if args.form.output == Output::Json { lag::json_line(&json) } else { text::status(&report) };
+        // A script needs the exit code also if it has closed the output.
+        let written = io::stdout().lock().write_all(text.as_bytes());
+        if report.clients_work { Ok(written?) } else { Err(Failure::Reported) }
+    })
+}
+
+/// The surveys of `yeoul wait` prove that each node works now. The report then adds the topics that the caller may not describe, and the
+/// faults that Kafka's requests do not show.
+async fn wait(args: &StatusArgs) -> Result<Option<Answer>, Failure> {
+    let (begin, time_max) = (Instant::now(), Duration::from_secs(args.timeout_seconds));
+    loop {
+        migrate::until_healthy(&args.brokers, begin, time_max).await?;
+        let obstacle = match ask(&args.brokers).await {
+            Ok(Some(answer)) if answer.report.can_stop_node == Some(false) => text::obstacle(&answer.report),
+            Ok(answer) => return Ok(answer),
+            Err(failure) => failure.into_reason(),
+        };
+        if begin.elapsed() >= time_max {
+            return Err(migrate::not_healthy(time_max, &obstacle));
+        }
+        say(format_args!("Waiting: {obstacle}"));
+    }
+}
+
+/// Returns `None` if no broker with this report answers.
+async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
+    let options = client::ClientOptions { request_timeout: REPORT_MAX, ..brokers.options_within(CONNECT_MAX)? };
+    let (servers, deadline) = (brokers.bootstrap_server.join(","), Instant::now() + CONNECT_MAX);
+    let query = Bytes::from(serde_json::to_vec(&brokers.words()).expect("a query contains only strings"));
+    let attempts = async {
+        loop {
+            match async { best_answer(Cluster::connect(&servers, options.clone()).await?, &query).await }.await {
+                // An isolated broker closes its connections now and then.
+                Err(error) if error.is_retriable() && Instant::now() < deadline => sleep(PAUSE).await,
+                result => return result,
+            }
+        }
+    };
+    waiting(format!("asking {servers}"), attempts).await.map_err(|error| match error.is_retriable() {
+        true => Failure::failed(format_args!(
+            "No broker answers, so clients cannot work through {servers}: {error}. Start the brokers, or check their logs. A broker \
+             opens its port only when a majority of the controllers runs, and closes its connections while its disk hangs. \
+             --bootstrap-server accepts several addresses"
+        )),
+        false => error.into(),
+    })
+}
+
+/// The first broker can be cut off from a working cluster, or be Apache Kafka. Another broker then knows better.
+async fn best_answer(mut cluster: Cluster, query: &Bytes) -> Result<Option<Answer>, ClientError> {
+    let sees_controller = |answer: &Answer| answer.report.has_active_controller == Some(true);
+    let connection = cluster.any_connection().await?;
+    let first = report(&connection, query).await?;
+    if first.as_ref().is_some_and(sees_controller) {
+        return Ok(first);
+    }
+    let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+    let known = connection.call(&request).await.map(|metadata| metadata.brokers).unwrap_or_default();
+    let (asked, options) = connection.origin();
+    let addresses = known.into_iter().filter_map(|broker| {
+        Some(quorum::Address { host: broker.host, port: broker.port.try_into().ok()? }.to_string())
+    });
+    let mut best = first;
+    for address in addresses.filter(|address| address != asked).take(SECOND_OPINIONS_MAX) {
+        let Ok(Ok(other)) = timeout(SECOND_CONNECT_MAX, Connection::open(&address, options.clone())).await else {
+            continue;
+        };
+        match report(&other, query).await {
+            Ok(Some(answer)) if sees_controller(&answer) => return Ok(Some(answer)),
+            answer => best = best.or(answer.ok().flatten()),
+        }
+    }
+    Ok(best)
+}
+
+/// Returns `None` for Apache Kafka, and for a version of Yeoul without this report.
+async fn report(connection: &Connection, query: &Bytes) -> Result<Option<Answer>, ClientError> {
+    let json = match connection.report(ReportKind::Status, query.clone()).await {
+        Err(error) if error.code() == Some(ErrorCode::UnsupportedVersion) => None,
+        answer => answer?,
+    };
+    Ok(json.and_then(|json| Some(Answer { report: serde_json::from_slice(&json).ok()?, json })))
+}
+
+fn without_yeoul(args: &StatusArgs) -> Result<(), Failure> {
+    if args.wait {
+        return Ok(args.form.remark(text::CAN_STOP)?);
+    }
+    let command = |tool| Command::new(tool, &args.brokers.words());
+    Err(Failure::failed(format_args!(
+        "The brokers answer, but they do not report their problems: they are Apache Kafka, or another version of Yeoul. These commands \
+         show the controllers, and the partitions that lack replicas:\n  {}\n  {}",
+        command("metadata-quorum").flag("describe").flag("--replication"),
+        command("topics").flag("--describe").flag("--under-replicated-partitions")
+    )))
+}

@@ -1,0 +1,63 @@
+//! The output of `yeoul status` (pure).
+
+use diagnostics::Severity;
+use diagnostics::advice::{NodeState, NodeStatus, ReportedProblem, StatusReport, grouped};
+use yeoul_tools::terminal::columns::{aligned, or_missing};
+use yeoul_tools::terminal::units::counted;
+
+pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can stop a node.";
+
+/// Formats the verdict, the nodes and the problems.
+pub fn status(report: &StatusReport) -> String {
+    let verdict = if report.clients_work { "Clients can work." } else { "Clients cannot work with all partitions." };
+    let mut text = format!("{verdict} {}.\n\n", in_sync(report));
+    text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], report.nodes.iter().map(node));
+    text.extend(report.problems.iter().map(problem));
+    if report.omitted > 0 {
+        text += &format!("\n… and {}\n", counted(report.omitted, "more problem"));
+    }
+    if report.problems.is_empty() {
+        let is_complete = report.nodes.iter().all(|node| node.state == NodeState::Running);
+        text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
+    }
+    if report.can_stop_node.is_none() {
+        text += "\nWithout the permission Describe for the cluster, this omits disks, controllers and the faults of replicas.\n";
+    }
+    text
+}
+
+/// Returns the reason why a report does not permit to stop a node.
+pub fn obstacle(report: &StatusReport) -> String {
+    match report.problems.iter().find(|problem| problem.severity == Severity::Critical) {
+        Some(problem) => problem.title.clone(),
+        None => "a replica or a controller is not in sync, or a broker does not work".to_owned(),
+    }
+}
+
+fn in_sync(report: &StatusReport) -> String {
+    let [some, all] = [report.partitions_in_sync, report.partitions].map(|count| grouped(count as i128));
+    format!("Partitions in sync: {some} of {all}")
+}
+
+fn node(node: &NodeStatus) -> Vec<String> {
+    let state = match node.state {
+        NodeState::Running => "running",
+        NodeState::Silent => "sends no figures",
+        NodeState::Unreachable => "does not answer",
+        NodeState::Down => "down",
+    };
+    let [address, controller, version] =
+        [&node.address, &node.controller, &node.version].map(|it| or_missing(it.as_ref()));
+    vec![node.id.to_string(), address, state.to_owned(), controller, or_missing(node.leads), version]
+}
+
+fn problem(problem: &ReportedProblem) -> String {
+    let label = if problem.severity == Severity::Critical { "Critical" } else { "Warning" };
+    let mut text = format!("\n{label}: {}\n", problem.title);
+    text.extend(problem.evidence.iter().map(|sentence| format!("  {sentence}\n")));
+    for step in &problem.steps {
+        text += &format!("  {}\n", step.text);
+        text.extend(step.command.iter().map(|command| format!("    {command}\n")));
+    }
+    text
+}
