@@ -104,8 +104,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "이 브로커는 메시지를 보존하며, 온전한 복제본이 리더가 될 때까지 동기화하지 않습니다. 10분이 지나면 메시지를 따로 저장하고 잘라낼 수 있습니다.",
     ),
     (
-        "Start the brokers in the column `Elr`, and stop the broker of the leader:",
-        "`Elr` 열에 있는 브로커를 시작하고 리더 브로커를 중지하세요:",
+        "Start the brokers in the column `Elr` of this command. If no other replica takes over, stop the broker of the leader:",
+        "다음 명령의 `Elr` 열에 있는 브로커를 시작하세요. 다른 복제본이 리더를 넘겨받지 않으면 리더 브로커를 중지하세요:",
     ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (

@@ -227,6 +227,7 @@ fn figures(cx: &Context, view: &Overview) -> Markup {
     let Totals { traffic, health, connections, produce_latency_ms } = view.totals;
     let messages = match traffic {
         Some(traffic) => t!(cx, "{rate} messages/s", rate = cx.rate(traffic.messages_per_second)),
+        None if health.stalled > 0 => html! {},
         None => t!(cx, "Rates need two samples."),
     };
     let connections = connections.map(|count| tn!(cx, count, "{n} connection", "{n} connections"));

@@ -194,7 +194,8 @@ impl Sample {
         self.sum_by_leader();
         let has_no_topics = self.user_topics().next().is_none();
         let traffic = known_sum(self.user_topics().map(|topic| topic.traffic));
-        self.totals.traffic = traffic.or(has_no_topics.then(Traffic::default));
+        let is_hidden = self.user_topics().any(|topic| topic.health.stalled > 0 && topic.traffic.is_none());
+        self.totals.traffic = traffic.filter(|_| !is_hidden).or(has_no_topics.then(Traffic::default));
         self.totals.health = self.topics.iter().fold(Health::default(), |sum, topic| sum + topic.health);
         self.totals.connections =
             known_total(self.brokers.iter().map(|broker| Some(broker.process.as_ref()?.connections)));

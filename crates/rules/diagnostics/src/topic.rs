@@ -184,6 +184,11 @@ impl Partition {
         self.leader.is_some() && self.in_sync < self.in_sync_min
     }
 
+    /// Whether the leader may be dead, or cut off and still at work. A sum without its rate would then mislead.
+    pub(crate) fn hides_traffic(&self) -> bool {
+        self.is_stalled && self.log.is_none()
+    }
+
     pub(crate) fn health(&self) -> Health {
         Health {
             partitions: 1,
@@ -220,7 +225,7 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// The state of the replicas.
     pub health: Health,
-    /// The sum of the rates of the partitions whose leaders answered.
+    /// The sum of the rates of the partitions whose leaders answered; `None` if a leader accepts no connection.
     pub traffic: Option<Traffic>,
     /// The size of the leaders' logs; `None` unless all leaders answered.
     pub size_bytes: Option<u64>,

@@ -106,7 +106,7 @@ async fn ask(brokers: &Brokers) -> Result<Option<Answer>, Failure> {
     waiting(format!("asking {servers}"), attempts).await.map_err(|error| match error.is_retriable() {
         true => Failure::failed(format_args!(
             "No broker answers, so clients cannot work through {servers}: {error}. Start the brokers, or check their logs. A broker \
-             opens its port only when a majority of the controllers runs, and closes its connections while its disk hangs. \
+             serves clients only when a majority of the controllers runs, and closes its connections while its disk hangs. \
              --bootstrap-server accepts several addresses"
         )),
         false => error.into(),

@@ -163,7 +163,7 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
     match first.fault {
         Fault::KeepsRecords => about(say!("Broker {id} has committed messages that their leader lacks", id = id()))
             .because(say!("It keeps them, and stays out of sync until a complete replica leads. After 10 minutes, it may truncate and save them."))
-            .then(say!("Start the brokers in the column `Elr`, and stop the broker of the leader:").run(
+            .then(say!("Start the brokers in the column `Elr` of this command. If no other replica takes over, stop the broker of the leader:").run(
                 Command::new("topics", connection).flag("--describe").option("--topic", &first.topic),
             )),
         Fault::SavedRecords => about(say!("Broker {id} has truncated committed messages", id = id()))

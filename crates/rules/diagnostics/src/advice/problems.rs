@@ -2,6 +2,7 @@
 
 use super::outages::{self, restart};
 use super::{Advice, Sentence, Value, count, name, number, say, say_n};
+use crate::problem::is_absent;
 use crate::{GrowingTopic, Lag, Problem, Sample, Shortage};
 
 impl Sample {
@@ -22,10 +23,10 @@ impl Sample {
             }
             Problem::FaultyReplicas { partitions, first } => outages::faulty_replicas(*partitions, first, connection),
             Problem::NoLeader { partitions, topic, more_topics, brokers } => {
-                outages::no_leader(*partitions, topic, *more_topics, brokers)
+                outages::no_leader(*partitions, topic, *more_topics, &self.stopped(brokers))
             }
             Problem::ProducersFail { partitions, topic, in_sync, in_sync_min, brokers } => {
-                producers_fail(*partitions, topic, (*in_sync, *in_sync_min), brokers)
+                producers_fail(*partitions, topic, (*in_sync, *in_sync_min), &self.stopped(brokers))
             }
             Problem::BrokerDown { broker, since_ms, partitions, in_sync, replicas, clients_work } => {
                 let missing = (*partitions > 0).then_some((*partitions, *in_sync, *replicas));
@@ -70,6 +71,12 @@ impl Sample {
                 ))
             }
         }
+    }
+
+    /// Returns those of the brokers that do not run, or all of them if they all run.
+    fn stopped(&self, brokers: &[i32]) -> Vec<i32> {
+        let stopped: Vec<i32> = brokers.iter().copied().filter(|id| is_absent(self, *id)).collect();
+        if stopped.is_empty() { brokers.to_vec() } else { stopped }
     }
 
     fn time(&self, ms: Option<i64>) -> Option<Value> {

@@ -70,7 +70,8 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
         retention: None,
         partitions: Vec::new(),
         health: partitions.iter().fold(Health::default(), |sum, partition| sum + partition.health()),
-        traffic: known_sum(partitions.iter().map(|partition| partition.traffic)),
+        traffic: known_sum(partitions.iter().map(|partition| partition.traffic))
+            .filter(|_| !partitions.iter().any(Partition::hides_traffic)),
         size_bytes: total(|log| log.size_bytes),
         messages: total(LogExtent::messages),
         last_append_ms: logs().filter_map(|log| log?.last_append_ms).max(),

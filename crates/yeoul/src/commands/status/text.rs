@@ -9,7 +9,7 @@ pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can
 
 /// Formats the verdict, the nodes and the problems.
 pub fn status(report: &StatusReport) -> String {
-    let verdict = if report.clients_work { "Clients can work." } else { "Clients cannot work with all partitions." };
+    let verdict = if report.clients_work { "Clients can work." } else { "Clients fail." };
     let mut text = format!("{verdict} {}.\n\n", in_sync(report));
     text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], report.nodes.iter().map(node));
     text.extend(report.problems.iter().map(problem));

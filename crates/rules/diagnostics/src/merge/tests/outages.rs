@@ -53,6 +53,7 @@ fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_
     assert_eq!(states, [NodeState::Running, NodeState::Down, NodeState::Unreachable]);
     assert!(!report(&sample).clients_work && !sample.can_stop_node());
     assert_eq!((sample.topic("a").unwrap().messages, sample.topic("a").unwrap().size_bytes), (None, None));
+    assert_eq!((sample.topic("b").unwrap().messages, sample.totals.traffic), (Some(864_005), None));
     cluster.broker(1).condition.is_isolated = true;
     assert!(text(&cluster.after(5)).contains("If only broker 1 is cut off"));
 }
