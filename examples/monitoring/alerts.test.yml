@@ -357,3 +357,17 @@ tests:
             exp_annotations:
               summary: "Replicas of shop have replaced a leader: unfit"
               description: "`yeoul status` names the former leader. Check its disks and its network."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_controller_blank{job="shop",instance="a:9095"}', values: 0x9 1x50}
+      - {series: 'kafka_server_kafkaserver_brokerstate{job="shop",instance="a:9095"}', values: 3x9 1x5 3x45}
+    alert_rule_test:
+      - {alertname: YeoulNodeWaitsForControllers, eval_time: 19m}
+      - alertname: YeoulNodeWaitsForControllers
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 has not completed its start after 10 minutes"
+              description: "It probably waits for controllers, and its log names them. A controller with an empty disk does not vote meanwhile."

@@ -80,6 +80,14 @@ groups:
           summary: "{{ $labels.instance }} reaches no controller and no follower"
           description: "It rejects writes to partitions that can have another leader. Check its network, and whether the other nodes run."
 
+      - alert: YeoulNodeWaitsForControllers
+        expr: yeoul_controller_blank == 1 or kafka_server_kafkaserver_brokerstate == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not completed its start after 10 minutes"
+          description: "It probably waits for controllers, and its log names them. A controller with an empty disk does not vote meanwhile."
+
       - alert: YeoulPartitionsLost
         expr: max by (job) (yeoul_lost_partitions) > 0
         labels: {severity: critical}

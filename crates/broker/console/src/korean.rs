@@ -341,6 +341,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("leader", "리더"),
     ("follower", "팔로워"),
     ("not up to date", "최신 상태 아님"),
+    ("With one broker, each message has one copy.", "브로커가 한 대이므로 메시지의 사본도 하나뿐입니다."),
     (
         "Node {id} is the only controller. Topics and leaders can change only while it runs.",
         "{id}번 노드가 유일한 컨트롤러입니다. 이 노드가 실행 중일 때만 토픽과 리더를 바꿀 수 있습니다.",

@@ -15,8 +15,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "컨트롤러 {all}대 중 {some}대만 응답합니다. 클러스터에는 {majority}대가 필요합니다.",
     ),
     (
-        "A majority of the controllers answers, but they have not elected a leader.",
-        "컨트롤러 과반수가 응답하지만 리더를 선출하지 못했습니다.",
+        "A majority of the controllers answers, but they have not elected a leader. A controller with an empty disk does not vote.",
+        "컨트롤러 과반수가 응답하지만 리더를 선출하지 못했습니다. 디스크가 빈 컨트롤러는 투표하지 않습니다.",
     ),
     (
         "Running producers and consumers work until a broker stops. Topics and leaders cannot change.",
@@ -136,4 +136,17 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "지난 1시간 안에 다른 복제본이 리더를 넘겨받았습니다.",
     ),
     ("Broker {id} gave up leading because of its disk", "{id}번 브로커가 디스크 문제로 리더를 넘겼습니다"),
+    ("Controller {id} does not vote yet", "{id}번 컨트롤러가 아직 투표하지 않습니다"),
+    (
+        "It has started with an empty disk, and must first reach a majority of the other controllers.",
+        "빈 디스크로 시작했기 때문에 먼저 다른 컨트롤러 과반수에 연결해야 합니다.",
+    ),
+    (
+        "Start the other controllers, and check their addresses. Do not stop a node meanwhile.",
+        "다른 컨트롤러를 시작하고 주소를 확인하세요. 그동안 노드를 중지하지 마세요.",
+    ),
+    (
+        "If half or more of the controllers have lost their disks for good, see `yeoul storage recover-quorum --help`.",
+        "컨트롤러 절반 이상이 디스크를 영영 잃었다면 `yeoul storage recover-quorum --help` 명령을 참고하세요.",
+    ),
 ];

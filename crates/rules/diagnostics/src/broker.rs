@@ -34,6 +34,8 @@ pub struct Condition {
     pub has_hanging_disk: bool,
     /// Whether neither a controller nor a follower has answered for a session.
     pub is_isolated: bool,
+    /// Whether it is also a controller that has started with an empty disk, and does not vote yet.
+    pub is_blank_controller: bool,
     /// The faults of its own replicas, and of the replicas that it leads or has replaced as the leader.
     pub faults: Vec<ReplicaFault>,
 }

@@ -92,6 +92,11 @@ pub enum Problem {
         /// The number of all voters.
         voters: usize,
     },
+    /// A controller has started with an empty disk, and does not vote yet.
+    ControllerBlank {
+        /// The node id.
+        controller: i32,
+    },
     /// Replicas of a broker have the same fault.
     FaultyReplicas {
         /// The number of these replicas.
@@ -240,6 +245,7 @@ impl Problem {
             Problem::BrokerDown { .. }
             | Problem::BrokersUnreachable { partitions: 0, .. }
             | Problem::ControllerDown { .. }
+            | Problem::ControllerBlank { .. }
             | Problem::BudgetExhausted { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
@@ -283,7 +289,7 @@ impl Problem {
             Problem::ProducersFail { .. } => (3, 0),
             Problem::DiskFailed { .. } => (4, 0),
             Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (5, 0),
-            Problem::BrokerDown { .. } | Problem::ControllerDown { .. } => (6, 0),
+            Problem::BrokerDown { .. } | Problem::ControllerDown { .. } | Problem::ControllerBlank { .. } => (6, 0),
             Problem::FaultyReplicas { .. } => (7, 0),
             Problem::BudgetExhausted { .. } => (8, 0),
             Problem::SharedGroup { .. } => (9, 0),
@@ -305,6 +311,8 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     problems.extend(faulty_replicas(&sample.brokers));
     for broker in &sample.brokers {
         problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
+        problems
+            .extend(broker.condition.is_blank_controller.then_some(Problem::ControllerBlank { controller: broker.id }));
         problems.extend(budget_exhausted(broker));
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
@@ -342,7 +350,8 @@ fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     }
     let all = sample.contact.quorum.controllers();
     let (voters, up_to_date) = (all.len(), all.iter().filter(|voter| voter.is_up_to_date).count());
-    let down = all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id));
+    let is_blank = |id| sample.broker(id).is_some_and(|broker| broker.condition.is_blank_controller);
+    let down = all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id) && !is_blank(voter.id));
     problems.extend(down.map(|voter| Problem::ControllerDown { controller: voter.id, up_to_date, voters }));
     problems
 }

@@ -274,7 +274,7 @@ macro_rules! structures {
 
 structures! {
     Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition }
-    Condition { has_hanging_disk, is_isolated, faults }
+    Condition { has_hanging_disk, is_isolated, is_blank_controller, faults }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }

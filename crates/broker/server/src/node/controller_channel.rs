@@ -11,7 +11,7 @@ use controller::{Context, Decision};
 use protocol::messages::DescribeQuorumRequest;
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use protocol::{ApiKey, ErrorCode, Request, Struct};
-use quorum::{Leadership, QuorumError};
+use quorum::{Leadership, QuorumError, VoterStatus};
 use tokio::time::timeout;
 
 use super::connection_pool::{ConnectionPool, Destination};
@@ -62,6 +62,11 @@ impl Node {
     /// Whether this node decides changes itself.
     pub(crate) fn is_active_controller(&self) -> bool {
         self.quorum.leadership().get().is_active
+    }
+
+    /// Whether this controller has started with an empty disk, and does not vote yet.
+    pub(crate) fn is_blank_controller(&self) -> bool {
+        self.quorum.voter_status().get() == VoterStatus::Blank
     }
 
     /// Decides a request here if this node is the active controller, and otherwise [sends](Node::ask_controller) it.

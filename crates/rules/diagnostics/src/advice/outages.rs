@@ -49,7 +49,7 @@ pub(super) fn no_controller(
             all = count(voters),
             majority = count(majority)
         ),
-        false => say!("A majority of the controllers answers, but they have not elected a leader."),
+        false => say!("A majority of the controllers answers, but they have not elected a leader. A controller with an empty disk does not vote."),
     });
     let effect = match partitions {
         0 => say!("Running producers and consumers work until a broker stops. Topics and leaders cannot change."),
@@ -72,7 +72,9 @@ pub(super) fn no_controller(
             id = number(id)
         )
     });
-    advice.because(cause).because(effect).then(start).then_all(cut_off.map(Into::into))
+    advice.because(cause).because(effect).then(start).then_all(cut_off.map(Into::into)).then(say!(
+        "If half or more of the controllers have lost their disks for good, see `yeoul storage recover-quorum --help`."
+    ))
 }
 
 pub(super) fn unreachable(brokers: &[i32], partitions: usize) -> Advice {
@@ -146,6 +148,12 @@ pub(super) fn controller_down(id: i32, up_to_date: usize, voters: usize) -> Advi
             majority = count(voters / 2 + 1)
         ))
         .then(say!("Start node {id}. If it runs, check its log and the network.", id = number(id)))
+}
+
+pub(super) fn blank_controller(id: i32) -> Advice {
+    Advice::new(say!("Controller {id} does not vote yet", id = number(id)))
+        .because(say!("It has started with an empty disk, and must first reach a majority of the other controllers."))
+        .then(say!("Start the other controllers, and check their addresses. Do not stop a node meanwhile."))
 }
 
 pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connection: &[String]) -> Advice {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{ReportedStep, printable};
 use crate::problem::is_absent;
-use crate::{Broker, BrokerState, DiskState, Problem, Quorum, Sample, Severity};
+use crate::{Broker, BrokerState, Condition, DiskState, Problem, Quorum, Sample, Severity};
 
 const PROBLEMS_MAX: usize = 100;
 
@@ -120,7 +120,8 @@ impl Sample {
     pub fn can_stop_node(&self) -> bool {
         let (quorum, health) = (&self.contact.quorum, self.totals.health);
         let works = |broker: &Broker| {
-            !is_absent(self, broker.id) && !broker.condition.has_hanging_disk && !broker.condition.is_isolated
+            let Condition { has_hanging_disk, is_isolated, is_blank_controller, .. } = broker.condition;
+            !(is_absent(self, broker.id) || has_hanging_disk || is_isolated || is_blank_controller)
         };
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)

@@ -58,6 +58,11 @@ pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
             "Partitions whose replicas have all lost their log directories",
             Value::whole(lost.count()),
         ),
+        gauge(
+            "yeoul_controller_blank",
+            "Whether this controller has an empty disk, and does not vote yet",
+            Value::flag(broker.node.is_blank_controller()),
+        ),
         moves,
     ];
     let count = |fault| Value::whole(found.iter().filter(|replica| replica.fault == fault).count());

@@ -47,7 +47,8 @@ fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_
         text(&sample),
         "Critical: No active controller answers, and 4 partitions do not work. Controllers that answer: 1 of 3. The cluster needs 2. \
          No controller can replace the missing brokers, so messages with `acks=all` fail, and consumers get no new messages. \
-         Start the nodes 2, 3. If they run, check their logs and the network."
+         Start the nodes 2, 3. If they run, check their logs and the network. \
+         If half or more of the controllers have lost their disks for good, see `yeoul storage recover-quorum --help`."
     );
     let states: Vec<_> = report(&sample).nodes.iter().map(|node| node.state).collect();
     assert_eq!(states, [NodeState::Running, NodeState::Down, NodeState::Unreachable]);
@@ -71,6 +72,14 @@ fn clients_work_without_separate_controllers() {
     assert!(report(&sample).clients_work && report(&sample).nodes.len() == 6);
     let restricted = sample.visible_to(Permissions { cluster: false, ..EVERYTHING });
     assert!(text(&restricted).contains("Start the controllers.") && report(&restricted).nodes.len() == 3);
+}
+
+#[test]
+fn a_cluster_with_a_blank_controller_cannot_spare_a_node() {
+    let mut cluster = healthy();
+    cluster.broker(2).condition.is_blank_controller = true;
+    let sample = cluster.sample();
+    assert!(text(&sample).starts_with("Warning: Controller 2 does not vote yet") && !sample.can_stop_node());
 }
 
 #[test]
