@@ -133,6 +133,14 @@ def truncated_messages_can_be_read(home):
         same(metric(cluster[1], "yeoul_saved_truncations"), 1)
 
 
+def apache_kafka_gets_other_commands_and_can_be_awaited(home):
+    with Cluster(home, (COMBINED,), ["apache-kafka"]) as cluster:
+        done = status(cluster[1])
+        check(done.returncode == 1 and "they are Apache Kafka" in done.stderr, done)
+        same([yeoul(*shlex.split(line)[1:]).returncode for line in done.stderr.splitlines()[-2:]], [0, 0])
+        check((done := status(cluster[1], "--wait")).returncode == 0 and "You can stop a node" in done.stdout, done)
+
+
 def run(suite):
     def resume(cluster):
         for node in cluster.nodes:
@@ -141,5 +149,6 @@ def run(suite):
         suite.step("yeoul status shows only what the caller may describe", the_report_has_only_what_the_caller_may_describe, home)
         suite.nightly_step("two killed nodes are one critical problem", two_of_three_nodes_fail, f"{home}/killed", Node.kill, Cluster.start)
         suite.nightly_step("two paused nodes are one critical problem", two_of_three_nodes_fail, f"{home}/paused", Node.pause, resume)
-        for step in (clients_work_without_controllers, a_lost_partition_returns_empty, truncated_messages_can_be_read):
+        for step in (clients_work_without_controllers, a_lost_partition_returns_empty, truncated_messages_can_be_read,
+                     apache_kafka_gets_other_commands_and_can_be_awaited):
             suite.nightly_step(step.__name__.replace("_", " "), step, f"{home}/{step.__name__}")

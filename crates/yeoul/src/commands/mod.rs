@@ -46,12 +46,12 @@ pub enum Command {
     Rebalance(rebalance::RebalanceArgs),
     /// Move a cluster from Apache Kafka to Yeoul, or back
     Migrate(migrate::MigrateArgs),
-    /// Show the nodes and the problems of a cluster, with their causes and remedies
-    Status(status::StatusArgs),
     /// Show how far each group is behind, the cause, and the remedy
     Lag(lag::LagArgs),
     /// Wait until all nodes run and all replicas are in sync, so that you can stop a node
     Wait(migrate::WaitArgs),
+    /// Show the nodes and the problems of a cluster, with their causes and remedies
+    Status(status::StatusArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
