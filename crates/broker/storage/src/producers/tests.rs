@@ -232,13 +232,14 @@ fn a_late_duplicate_does_not_block_the_next_transaction() {
 }
 
 #[test]
-fn a_marker_invalidates_a_guard_unless_it_ends_the_previous_transaction() {
-    for (is_v2, expected) in [(false, ErrorCode::InvalidTxnState), (true, ErrorCode::None)] {
+fn a_marker_invalidates_a_guard_also_if_it_keeps_the_epoch() {
+    for is_v2 in [false, true] {
         let mut producers = Producers::default();
         let guard = verify(&mut producers, 1, 0, is_v2);
         producers.record(&marker(1, 0), aborted(0));
-        verify(&mut producers, 1, 0, is_v2);
-        assert_eq!(check_verified(&producers, 1, 0, guard), expected);
+        let next = verify(&mut producers, 1, 0, is_v2);
+        assert_eq!(check_verified(&producers, 1, 0, guard), ErrorCode::InvalidTxnState);
+        assert_eq!(check_verified(&producers, 1, 0, next), ErrorCode::None);
     }
 }
 

@@ -77,11 +77,12 @@ impl Verifications {
         }
     }
 
-    /// Ends a verification after a batch or a marker. In version 2, a marker with the same epoch belongs to the previous transaction.
+    /// Ends a verification after a batch or a marker.
+    ///
+    /// A marker with the epoch of a version 2 write usually ends the previous transaction. But EndTxn 4 keeps the epoch, so the marker can
+    /// also end the verified transaction. Only the coordinator can tell, so the leader must ask it again.
     pub(super) fn record(&mut self, batch: &BatchHeader) {
-        let Some(Verification { first, .. }) = self.0.get(&batch.producer_id) else { return };
-        let ends_previous = first.is_v2 && batch.is_control() && batch.producer_epoch == first.epoch;
-        if batch.is_transactional() && !ends_previous {
+        if batch.is_transactional() {
             self.0.remove(&batch.producer_id);
         }
     }

@@ -68,18 +68,21 @@ struct PartitionBatch {
 }
 
 impl PartitionBatch {
-    fn append_if_ready(&mut self, turn: Option<&Turn>, now_ms: i64) {
+    fn append_if_ready(&mut self, turn: Option<&Turn>, verification: Option<&Verification>, now_ms: i64) {
         let is_ready =
             |dir: &Arc<LogDir>| turn.is_some_and(|turn| Arc::ptr_eq(&turn.log_dir, dir)) || !dir.journal().is_busy();
         self.state = match self.take_state() {
-            BatchState::Waiting(pending) if is_ready(&pending.partition.log_dir) => append(pending, self.index, now_ms),
+            BatchState::Waiting(pending) if is_ready(&pending.partition.log_dir) => {
+                append(pending, self.index, verification, now_ms)
+            }
             unchanged => unchanged,
         };
     }
 
-    /// Starts again if the partition has another log or leader epoch now. A verification does not survive such a change.
+    /// Starts again if the partition has another log or leader epoch now, or a marker. A verification does not survive such a change.
     fn refresh(&mut self, broker: &Broker, verification: Option<&Verification>) {
-        let successor = self.waiting().and_then(|pending| pending.successor(broker));
+        let successor =
+            self.waiting().and_then(|pending| pending.successor(broker).or_else(|| pending.overtaken(verification?)));
         self.state = match (self.take_state(), successor) {
             (BatchState::Waiting(pending), Some(partition)) => {
                 BatchState::begin(broker, verification, partition, pending.records)
@@ -110,6 +113,12 @@ impl Pending {
         let Partition { log, leader_epoch, .. } = &*self.partition;
         let current = broker.partitions.served.current(&self.partition)?;
         (current.leader_epoch != *leader_epoch || !Arc::ptr_eq(&current.log, log)).then_some(current)
+    }
+
+    /// Returns the partition if a marker has overtaken the batch, and the coordinator must confirm it again.
+    fn overtaken(&self, verification: &Verification) -> Option<Arc<Partition>> {
+        let Origin::Transaction(guard) = self.origin else { return None };
+        verification.must_repeat(&self.partition.log, guard).then(|| Arc::clone(&self.partition))
     }
 }
 
@@ -164,13 +173,13 @@ impl Work {
     fn append(&mut self, turn: Option<Turn>) {
         let clock = &self.broker.node.host.clock;
         let (now_ms, begun) = (clock.now_ms(), clock.monotonic());
-        let mut batches = self.batches.iter_mut();
+        let (mut batches, verification) = (self.batches.iter_mut(), self.verification.as_ref());
         while let Some(batch) = batches.next() {
-            batch.append_if_ready(turn.as_ref(), now_ms);
+            batch.append_if_ready(turn.as_ref(), verification, now_ms);
             // Decompressing a batch of some kilobytes can produce hundreds of megabytes.
             if batches.len() > 0 && clock.monotonic() - begun > TURN_MAX {
                 return long_work::run_blocking(|| {
-                    batches.for_each(|batch| batch.append_if_ready(turn.as_ref(), now_ms))
+                    batches.for_each(|batch| batch.append_if_ready(turn.as_ref(), verification, now_ms))
                 });
             }
         }
@@ -275,7 +284,12 @@ fn split(
     batches.collect()
 }
 
-fn append(Pending { partition, records, origin }: Pending, index: i32, now_ms: i64) -> BatchState {
+fn append(
+    Pending { partition, records, origin }: Pending,
+    index: i32,
+    verification: Option<&Verification>,
+    now_ms: i64,
+) -> BatchState {
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
     let size = records.len();
     let appended = match late_retry::append_or_find(&partition.log, records, info) {
@@ -288,8 +302,15 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, now_ms: i
         // The request contains no leader epoch, so the client must not learn which epoch was wrong.
         Err(AppendError::Leadership(_)) => BatchState::Refused(refused(index, ErrorCode::NotLeaderOrFollower)),
         Err(error) => {
-            partition.meter.produce_failed(error.code(), size);
-            BatchState::Refused(append_error(&partition.log, index, &error))
+            let code = match (&error, verification) {
+                (AppendError::Producer(error), Some(verification)) => verification.client_error(*error),
+                _ => error.code(),
+            };
+            partition.meter.produce_failed(code, size);
+            BatchState::Refused(PartitionProduceResponse {
+                error_code: code.code(),
+                ..append_error(&partition.log, index, &error)
+            })
         }
     }
 }

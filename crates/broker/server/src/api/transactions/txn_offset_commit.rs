@@ -63,14 +63,17 @@ async fn commit(
     let number = broker.coordinators.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
     broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, || holder.clone())?;
-    let guard = verify(&broker, &verification, &verified.log).await?;
+    let mut guard = verify(&broker, &verification, &verified.log).await?;
+    while verification.must_repeat(&verified.log, guard) {
+        guard = verify(&broker, &verification, &verified.log).await?;
+    }
     let Producer { id, epoch } = verification.producer;
     let check = |current: &PartitionLog| {
         // A guard is valid only in its log and its leader epoch.
         if !Arc::ptr_eq(&current.log, &verified.log) || current.leader_epoch != verified.leader_epoch {
             return Err(ErrorCode::NotCoordinator);
         }
-        current.log.check_guard(id, epoch, guard).map_err(ProducerError::code)
+        current.log.check_guard(id, epoch, guard).map_err(|error| verification.client_error(error))
     };
     broker.coordinators.groups.request_checked(number, request, Some(&holder), &check).await
 }

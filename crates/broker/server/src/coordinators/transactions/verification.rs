@@ -9,6 +9,8 @@ use coordinator::transactions::{Partition, Partitions, Producer, TransactionalAp
 use protocol::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Message};
+use storage::Log;
+use storage::producers::{ProducerError, VerificationGuard};
 
 use super::add_partitions::add_partitions_to_txn;
 use crate::Broker;
@@ -27,6 +29,20 @@ impl Verification {
     /// Whether the write needs the coordinator. `transaction.partition.verification.enable` applies only to version 1.
     pub(crate) fn is_required(&self, broker: &Broker) -> bool {
         self.api.is_v2() || broker.node.config().transactions.verifies_partitions
+    }
+
+    /// Whether a marker has invalidated the guard of a version 2 write. The marker of the previous transaction does that regularly.
+    pub(crate) fn must_repeat(&self, log: &Log, guard: Option<VerificationGuard>) -> bool {
+        let Producer { id, epoch } = self.producer;
+        self.api.is_v2() && matches!(log.check_guard(id, epoch, guard), Err(ProducerError::Unverified(_)))
+    }
+
+    /// Returns the client's error for a rejected write. If a marker follows [`must_repeat`](Self::must_repeat), the client repeats the write.
+    pub(crate) fn client_error(&self, error: ProducerError) -> ErrorCode {
+        match error {
+            ProducerError::Unverified(_) if self.api.is_v2() => ErrorCode::ConcurrentTransactions,
+            error => error.code(),
+        }
     }
 
     /// Asks the coordinator about all partitions with one request.

@@ -8,7 +8,7 @@ use super::*;
 use crate::support::transactor::{Transactor, init_request};
 
 /// Creates a partition that needs all its replicas.
-async fn create(machine: &Machine, name: &str, replicas: &[i32]) {
+pub(super) async fn create(machine: &Machine, name: &str, replicas: &[i32]) {
     let value = Some(replicas.len().to_string());
     let topic = CreatableTopic {
         name: name.to_owned(),
@@ -97,6 +97,22 @@ fn successive_transactions_need_four_flushes_each() {
         }
         // Background work adds flushes to some transactions.
         assert_eq!(flushes.windows(2).map(|pair| pair[1] - pair[0]).min(), Some(4));
+        machine.disk.set_speed(DiskSpeed::default());
+    });
+}
+
+#[test]
+fn a_write_that_the_previous_marker_overtakes_is_verified_again() {
+    on_a_single_node(&[], async |machine, mut producer| {
+        machine.disk.set_speed(DiskSpeed { flush: SECOND / 100, ..DiskSpeed::default() });
+        for offset in 0..3 {
+            producer.write("t", 0).await.unwrap();
+            producer.commit_offset("t", offset).await.unwrap();
+            producer.commit().await.unwrap();
+            producer.commit_offset("t", offset).await.unwrap();
+            producer.write("t", 0).await.unwrap();
+            producer.commit().await.unwrap();
+        }
         machine.disk.set_speed(DiskSpeed::default());
     });
 }

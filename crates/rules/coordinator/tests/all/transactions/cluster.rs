@@ -138,6 +138,9 @@ impl Cluster {
             Packet::Answer(Caller::Verifier { client, write, guard, leader_epoch }, answer) => {
                 let result = match answer.error() {
                     _ if leader_epoch != self.logs[write.log].leader_epoch => Err(ErrorCode::NotLeaderOrFollower),
+                    ErrorCode::None if self.must_repeat(&write, guard) => {
+                        self.verify(&client, write).map_err(ProducerError::code)
+                    }
                     ErrorCode::None => self.write(&client, write, Some(guard)).map_err(ProducerError::code),
                     error => Err(write.api.client_error(error)),
                 };
@@ -187,6 +190,12 @@ impl Cluster {
             Caller::Verifier { client: Box::new(client.clone()), write, guard, leader_epoch: log.leader_epoch };
         self.network.push(Packet::Call(caller, call));
         Ok(())
+    }
+
+    fn must_repeat(&self, write: &Write, guard: VerificationGuard) -> bool {
+        let Producer { id, epoch } = write.sender.producer;
+        let checked = self.logs[write.log].producers.check_guard(id, epoch, Some(guard));
+        write.api.is_v2() && matches!(checked, Err(ProducerError::Unverified(_)))
     }
 
     fn write(&mut self, client: &Caller, write: Write, guard: Option<VerificationGuard>) -> Result<(), ProducerError> {
