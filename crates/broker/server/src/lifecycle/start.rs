@@ -20,7 +20,9 @@ use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
 use crate::membership::assignments::{self, Event};
 use crate::membership::heartbeats::Heartbeats;
-use crate::membership::{active_controller, health, registration, second_quorum, single_node, stored_epoch, voters};
+use crate::membership::{
+    active_controller, addresses, health, registration, second_quorum, single_node, stored_epoch, voters,
+};
 use crate::monitoring::http;
 use crate::monitoring::sampling;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
@@ -153,6 +155,7 @@ impl Server {
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
+            self.membership_tasks.spawn(addresses::warn_while_shared(Arc::clone(node)));
         }
         let (own, bounds) = (Arc::clone(membership), self.network.bounds());
         self.membership_tasks.spawn(health::watch(Arc::clone(node), own, Arc::clone(directories), bounds));

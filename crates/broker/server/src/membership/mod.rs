@@ -3,6 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `active_controller` | the sessions of all brokers and the periodic elections, while this node leads the quorum |
+//! | `addresses` | warns if another broker advertises an address of this broker |
 //! | `assignments` | reports the directory of each replica, and failed directories |
 //! | `health` | gives up the roles of this node while a disk hangs, or while it reaches no other node |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
@@ -13,6 +14,7 @@
 //! | `voters` | checks whether the other controllers run, and stores the high watermark of the metadata log |
 
 pub(crate) mod active_controller;
+pub(crate) mod addresses;
 pub(crate) mod assignments;
 pub(crate) mod health;
 mod heartbeat_channel;
