@@ -47,12 +47,17 @@ impl Hold {
         records.retain(|record| {
             let Record::Offset { topic, partition, value: Some(value), .. } = record else { return true };
             if is_reset {
-                self.skips.set(topic, *partition, None);
+                self.end_skip(topic, *partition);
             }
             self.skips
                 .get(topic, *partition)
                 .is_none_or(|skip| skip.guards_until_ms.is_none() || skip.offset <= value.offset)
         });
+    }
+
+    /// Forgets the skip of a partition whose offset an administrator has reset or deleted.
+    pub fn end_skip(&mut self, topic: &str, partition: i32) {
+        self.skips.set(topic, partition, None);
     }
 
     fn add_skip(&mut self, topic: &Topic, partition: i32, offset: i64) {

@@ -7,6 +7,7 @@ use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::tombstone;
 use crate::context::Context;
+use crate::hold::Holding;
 use crate::kind::AnyGroup;
 use crate::{GroupCoordinatorState, LiveGroups, Reply};
 
@@ -14,7 +15,7 @@ impl GroupCoordinatorState {
     /// Deletes offsets of topics to which no member subscribes.
     pub(crate) fn delete_offsets(
         &self,
-        live: &LiveGroups,
+        live: &mut LiveGroups,
         request: OffsetDeleteRequest,
         context: &mut Context,
     ) -> Reply {
@@ -31,7 +32,15 @@ impl GroupCoordinatorState {
             let is_read = group.is_subscribed_to(&topic.name);
             self.delete_topic(group_id, topic, is_read, context)
         });
-        let topics = topics.collect();
+        let topics: Vec<_> = topics.collect();
+        if let Some(hold) = live.holding(group_id).map(Holding::hold_mut) {
+            for OffsetDeleteResponseTopic { name, partitions } in &topics {
+                partitions
+                    .iter()
+                    .filter(|it| it.error_code == 0)
+                    .for_each(|it| hold.end_skip(name, it.partition_index));
+            }
+        }
         Reply::OffsetDelete(OffsetDeleteResponse { topics, ..OffsetDeleteResponse::default() })
     }
 

@@ -5,8 +5,11 @@ use coordinator::{Growth, Notice, Reply, Request, SKIP_MEMBER_ID, Settings, held
 use diagnostics::{HeldPartition, ShareOffset, Skip};
 use protocol::ErrorCode;
 use protocol::messages::consumer_protocol_assignment::TopicPartition;
+use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
 use protocol::messages::sync_group_request::SyncGroupRequestAssignment;
-use protocol::messages::{ConfigRecord, ConsumerProtocolAssignment, JoinGroupRequest, SyncGroupRequest};
+use protocol::messages::{
+    ConfigRecord, ConsumerProtocolAssignment, JoinGroupRequest, OffsetDeleteRequest, SyncGroupRequest,
+};
 use protocol::records::EndTxn;
 
 use super::consumer_groups::requests::{Partitions, assigned, embed, extract, joining, owning, staying};
@@ -129,6 +132,19 @@ fn a_late_commit_does_not_undo_a_skip_but_a_reset_does() {
     assert_eq!(offsets(&group), [(0, 50)]);
     group.leave(&leader.request.member_id);
     commit(&mut group, "", -1, 0, 3);
+    let mut next = Leader::new(&mut group);
+    next.rebalance(&mut group, &[0, 1]);
+    next.commit(&mut group, 0, 4);
+    assert_eq!(offsets(&group), [(0, 4)]);
+}
+
+#[test]
+fn a_group_whose_skipped_offset_is_deleted_can_commit_a_lower_offset() {
+    let (mut group, leader) = classic();
+    group.leave(&leader.request.member_id);
+    assert_eq!(skip(&mut group, 0, 50), DONE);
+    let topics = vec![OffsetDeleteRequestTopic { name: "t".to_owned(), partitions: vec![Default::default()] }];
+    group.send(Request::OffsetDelete(OffsetDeleteRequest { group_id: GROUP.to_owned(), topics }));
     let mut next = Leader::new(&mut group);
     next.rebalance(&mut group, &[0, 1]);
     next.commit(&mut group, 0, 4);

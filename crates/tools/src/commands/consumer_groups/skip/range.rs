@@ -86,7 +86,8 @@ impl Range {
     /// coordinator's skips after the move.
     pub fn overlap(&self, committed: Option<i64>, skips: &[Skip]) -> Option<String> {
         let (name, start) = (name(&self.partition), self.start);
-        let reached = match self.skip_among(skips) {
+        // If the members have passed the end by themselves, the coordinator knows only an earlier skip.
+        let reached = match self.skip_among(skips).filter(|skip| skip.to_offset >= self.end) {
             Some(skip) => skip.from_offset?,
             None if committed >= Some(self.end) => self.end,
             None => {
@@ -210,6 +211,8 @@ mod tests {
         assert!(range.overlap(Some(25), &skip(30)).unwrap().contains("offsets 20 to 29 of t:0"));
         assert!(range.overlap(Some(25), &skip(120)).unwrap().contains("offsets 20 to 99 of t:0"));
         assert!(range.overlap(Some(120), &[]).unwrap().contains("offsets 20 to 99 of t:0"));
+        let earlier = [Skip { to_offset: 20, ..skip(19)[0].clone() }];
+        assert!(range.overlap(Some(120), &earlier).unwrap().contains("offsets 20 to 99 of t:0"));
         assert!(range.overlap(Some(25), &[]).unwrap().contains("does not know"));
     }
 
