@@ -6,6 +6,9 @@ use protocol::{DecodeError, Reader};
 
 use super::schema::{Field, Message, Versions};
 
+/// The first of Yeoul's own tags.
+const OWN_TAG_MIN: u32 = 10_000;
+
 /// The format of bytes that the coordinator stores for the members without decoding them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opaque {
@@ -37,6 +40,7 @@ struct Decoder<'a> {
 
 impl Decoder<'_> {
     /// Returns the fields in the order of the schema. Tagged fields are omitted if the message does not contain them.
+    /// Kafka's tools do not know Yeoul's own tags, so the result omits them too.
     fn object(&self, reader: &mut Reader, fields: &[Field]) -> Result<String, DecodeError> {
         let tag = |field: &Field| field.tag.filter(|(_, versions)| versions.contains(self.version));
         let mut values: Vec<Option<String>> = Vec::with_capacity(fields.len());
@@ -48,7 +52,9 @@ impl Decoder<'_> {
             for _ in 0..reader.uvarint()? {
                 let (number, size) = (reader.uvarint()?, reader.uvarint()? as usize);
                 let content = reader.take(size)?;
-                let index = fields.iter().position(|field| tag(field).is_some_and(|(tag, _)| tag == number));
+                let index = fields
+                    .iter()
+                    .position(|field| tag(field).is_some_and(|(tag, _)| tag == number && tag < OWN_TAG_MIN));
                 if let Some((field, value)) = index.and_then(|index| fields.get(index).zip(values.get_mut(index))) {
                     *value = Some(self.value(&mut Reader::new(content), field)?).filter(|it| !field.is_default(it));
                 }

@@ -17,7 +17,7 @@ const UPDATE: i16 = 1;
 /// The only version of all keys and values.
 const VERSION: i16 = 0;
 /// Upper limit for the headers of a batch and a record, with the fixed fields of the key and the value.
-const OVERHEAD_BYTES: usize = 192;
+const OVERHEAD_BYTES: usize = 212;
 /// The size of an encoded [`StateBatch`].
 const STATE_BATCH_BYTES: usize = 20;
 
@@ -48,6 +48,8 @@ pub enum Change {
 pub struct Snapshot {
     /// The epoch of the last initialization.
     pub state_epoch: i32,
+    /// See [`StoredState::initialized_ms`](super::StoredState::initialized_ms).
+    pub initialized_ms: Option<i64>,
     /// The time of the last snapshot with a change, in milliseconds since 1970.
     pub create_timestamp_ms: i64,
     /// The time of the last snapshot, in milliseconds since 1970.
@@ -63,6 +65,8 @@ pub struct Update {
     pub snapshot_epoch: i32,
     /// The epoch of the last leader that has read the state.
     pub leader_epoch: i32,
+    /// See [`StoredState::writer_epoch`](super::StoredState::writer_epoch).
+    pub writer_epoch: Option<i32>,
     /// All earlier records are finished. -1 if it is not set.
     pub start_offset: i64,
     /// The number of finished records from the start offset on. -1 if it is unknown.
@@ -90,6 +94,8 @@ impl Snapshot {
             leader_epoch: progress.leader_epoch,
             start_offset: progress.start_offset,
             delivery_complete_count: progress.delivery_complete_count,
+            initialized_ms: self.initialized_ms.unwrap_or(-1),
+            writer_epoch: progress.writer_epoch.unwrap_or(-1),
             create_timestamp: self.create_timestamp_ms,
             write_timestamp: self.write_timestamp_ms,
             state_batches: convert_state_batches!(progress.batches => share_snapshot_value::StateBatch),
@@ -99,11 +105,13 @@ impl Snapshot {
     fn from_message(value: &ShareSnapshotValue) -> Snapshot {
         Snapshot {
             state_epoch: value.state_epoch,
+            initialized_ms: Some(value.initialized_ms).filter(|time| *time >= 0),
             create_timestamp_ms: value.create_timestamp,
             write_timestamp_ms: value.write_timestamp,
             progress: Update {
                 snapshot_epoch: value.snapshot_epoch,
                 leader_epoch: value.leader_epoch,
+                writer_epoch: Some(value.writer_epoch).filter(|epoch| *epoch >= 0),
                 start_offset: value.start_offset,
                 delivery_complete_count: value.delivery_complete_count,
                 batches: convert_state_batches!(value.state_batches => StateBatch),
@@ -117,6 +125,7 @@ impl Update {
         ShareUpdateValue {
             snapshot_epoch: self.snapshot_epoch,
             leader_epoch: self.leader_epoch,
+            writer_epoch: self.writer_epoch.unwrap_or(-1),
             start_offset: self.start_offset,
             delivery_complete_count: self.delivery_complete_count,
             state_batches: convert_state_batches!(self.batches => share_update_value::StateBatch),
@@ -127,6 +136,7 @@ impl Update {
         Update {
             snapshot_epoch: value.snapshot_epoch,
             leader_epoch: value.leader_epoch,
+            writer_epoch: Some(value.writer_epoch).filter(|epoch| *epoch >= 0),
             start_offset: value.start_offset,
             delivery_complete_count: value.delivery_complete_count,
             batches: convert_state_batches!(value.state_batches => StateBatch),

@@ -27,6 +27,8 @@ pub enum Operation {
     Read {
         /// Leaders with an older epoch are fenced from now on.
         leader_epoch: i32,
+        /// Whether the result has `initialized_ms` and `writer_epoch`. Only Yeoul's leaders request them.
+        include_origin: bool,
     },
     /// WriteShareGroupState.
     Write(StateUpdate),
@@ -41,6 +43,8 @@ pub enum Operation {
 pub struct StateUpdate {
     /// The epoch of the state that the leader has read.
     pub state_epoch: i32,
+    /// The [`StoredState::initialized_ms`] that the leader has read. A state with another time rejects the update.
+    pub initialized_ms: Option<i64>,
     /// The leader epoch of the partition.
     pub leader_epoch: i32,
     /// All earlier records are finished. The stored offset never decreases.
@@ -56,10 +60,22 @@ pub struct StateUpdate {
 pub struct StoredState {
     /// The epoch of the last initialization.
     pub state_epoch: i32,
+    /// The time of the last initialization, in milliseconds since 1970. It identifies the state, because a group that is deleted and
+    /// created again repeats its epochs. Apache Kafka does not store it.
+    pub initialized_ms: Option<i64>,
+    /// The leader epoch of the last write. `None` if Apache Kafka has sent or stored that write.
+    pub writer_epoch: Option<i32>,
     /// All earlier records are finished. -1 if it is not set yet.
     pub start_offset: i64,
     /// Sorted, without overlaps. An offset without a batch is available.
     pub batches: Vec<StateBatch>,
+}
+
+impl StoredState {
+    /// Whether the state describes records at or after `offset`.
+    pub fn exceeds(&self, offset: i64) -> bool {
+        self.start_offset > offset || self.batches.last().is_some_and(|batch| batch.last_offset >= offset)
+    }
 }
 
 /// The progress of a share partition.

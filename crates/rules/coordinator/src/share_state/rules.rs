@@ -24,7 +24,7 @@ impl ShareCoordinatorState {
             Operation::Initialize { state_epoch, start_offset } => {
                 (Outcome::Done, Some(self.initialize(key, state_epoch, start_offset, now_ms)?))
             }
-            Operation::Read { leader_epoch } => self.read(key, leader_epoch, now_ms)?,
+            Operation::Read { leader_epoch, include_origin } => self.read(key, leader_epoch, include_origin, now_ms)?,
             Operation::Write(update) => (Outcome::Done, Some(self.write(key, &update, now_ms)?)),
             Operation::Delete => {
                 self.check_exists(key)?;
@@ -57,7 +57,10 @@ impl ShareCoordinatorState {
             delivery_complete_count: if start_offset == -1 { -1 } else { 0 },
             ..Update::default()
         };
-        let snapshot = Snapshot { state_epoch, create_timestamp_ms: now_ms, write_timestamp_ms: now_ms, progress };
+        let previous_ms = before.and_then(|before| before.initialized_ms);
+        let initialized_ms = Some(now_ms).max(previous_ms.map(|time| time.saturating_add(1)));
+        let snapshot =
+            Snapshot { state_epoch, initialized_ms, create_timestamp_ms: now_ms, write_timestamp_ms: now_ms, progress };
         self.check_size(key, &snapshot)?;
         Ok(Change::Snapshot(snapshot))
     }
@@ -66,14 +69,21 @@ impl ShareCoordinatorState {
         &self,
         key: &SharePartitionKey,
         leader_epoch: i32,
+        include_origin: bool,
         now_ms: i64,
     ) -> Result<(Outcome, Option<Change>), StateError> {
         check_sign(leader_epoch, "leader epoch")?;
         let partition = self.initialized(key, "Read")?;
         check_epoch(leader_epoch, partition.fencing_leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         self.check_exists(key)?;
-        let Snapshot { state_epoch, ref progress, .. } = partition.current;
-        let state = StoredState { state_epoch, start_offset: progress.start_offset, batches: progress.batches.clone() };
+        let Snapshot { state_epoch, initialized_ms, ref progress, .. } = partition.current;
+        let state = StoredState {
+            state_epoch,
+            initialized_ms: initialized_ms.filter(|_| include_origin),
+            writer_epoch: progress.writer_epoch.filter(|_| include_origin),
+            start_offset: progress.start_offset,
+            batches: progress.batches.clone(),
+        };
         let is_new_leader = leader_epoch > partition.fencing_leader_epoch;
         let update = is_new_leader.then(|| Update { leader_epoch, batches: Vec::new(), ..*progress });
         let change = update.map(|update| self.update_or_snapshot(key, partition, update, now_ms)).transpose()?;
@@ -86,6 +96,9 @@ impl ShareCoordinatorState {
         let partition = self.initialized(key, "Write")?;
         check_epoch(written.leader_epoch, partition.fencing_leader_epoch, ErrorCode::FencedLeaderEpoch)?;
         check_epoch(written.state_epoch, partition.current.state_epoch, ErrorCode::FencedStateEpoch)?;
+        if written.initialized_ms.is_some() && written.initialized_ms != partition.current.initialized_ms {
+            return Err(ErrorCode::FencedStateEpoch.into());
+        }
         self.check_exists(key)?;
         // Writes can overtake each other. The count belongs to its start offset.
         let stored = &partition.current.progress;
@@ -96,7 +109,9 @@ impl ShareCoordinatorState {
         };
         let start_offset = stored.start_offset.max(written.start_offset);
         let batches = merge(&[], &written.batches, start_offset);
-        let update = Update { start_offset, delivery_complete_count, batches, ..*stored };
+        // A leader of Apache Kafka can send an older epoch than that of its records.
+        let writer_epoch = written.initialized_ms.and(stored.writer_epoch.max(Some(written.leader_epoch)));
+        let update = Update { writer_epoch, start_offset, delivery_complete_count, batches, ..*stored };
         self.update_or_snapshot(key, partition, update, now_ms)
     }
 

@@ -78,6 +78,7 @@ impl Snapshot {
         let progress = Update {
             snapshot_epoch: stored.snapshot_epoch,
             leader_epoch: if update.leader_epoch == -1 { stored.leader_epoch } else { update.leader_epoch },
+            writer_epoch: update.writer_epoch,
             start_offset,
             delivery_complete_count: update.delivery_complete_count,
             batches: merge(&stored.batches, &update.batches, start_offset),

@@ -129,9 +129,20 @@ fn initialize(state_epoch: i32) -> Operation {
     Operation::Initialize { state_epoch, start_offset: 0 }
 }
 
+fn read(leader_epoch: i32) -> Operation {
+    Operation::Read { leader_epoch, include_origin: false }
+}
+
 fn write(state_epoch: i32, leader_epoch: i32, start_offset: i64, batches: Vec<StateBatch>) -> Operation {
     let delivery_complete_count = batches.len() as i32;
-    Operation::Write(StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches })
+    Operation::Write(StateUpdate {
+        state_epoch,
+        initialized_ms: None,
+        leader_epoch,
+        start_offset,
+        delivery_complete_count,
+        batches,
+    })
 }
 
 #[test]
@@ -139,13 +150,56 @@ fn a_new_leader_and_a_new_initialization_fence_older_writers() {
     let mut leader = Leader::new();
     assert_eq!(leader.ask(0, write(1, 0, 0, vec![])), Err(ErrorCode::InvalidRequest));
     assert_eq!(leader.ask(0, initialize(1)), Ok(Outcome::Done));
-    assert!(leader.ask(0, Operation::Read { leader_epoch: 5 }).is_ok());
+    assert!(leader.ask(0, read(5)).is_ok());
     leader.reload();
     assert_eq!(leader.ask(0, write(1, 4, 9, vec![])), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(leader.ask(0, initialize(2)), Ok(Outcome::Done));
     assert_eq!(leader.ask(0, write(1, 5, 9, vec![])), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(leader.ask(0, initialize(1)), Err(ErrorCode::FencedStateEpoch));
-    assert_eq!(leader.ask(0, Operation::Read { leader_epoch: 4 }), Err(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(leader.ask(0, read(4)), Err(ErrorCode::FencedLeaderEpoch));
+}
+
+fn origin(leader: &mut Leader, leader_epoch: i32) -> (Option<i64>, Option<i32>) {
+    match leader.ask(0, Operation::Read { leader_epoch, include_origin: true }) {
+        Ok(Outcome::State(state)) => (state.initialized_ms, state.writer_epoch),
+        other => panic!("the result is {other:?}"),
+    }
+}
+
+fn write_to(initialized_ms: Option<i64>, leader_epoch: i32) -> Operation {
+    let Operation::Write(update) = write(1, leader_epoch, 9, vec![]) else { unreachable!() };
+    Operation::Write(StateUpdate { initialized_ms, ..update })
+}
+
+#[test]
+fn each_initialization_fences_the_earlier_readers_even_with_the_same_epoch() {
+    let mut leader = Leader::new();
+    assert!(leader.ask(0, initialize(1)).is_ok());
+    for deletes in [false, true] {
+        let (old, _) = origin(&mut leader, 0);
+        assert_eq!(leader.ask(0, write_to(old, 0)), Ok(Outcome::Done));
+        if deletes {
+            assert!(leader.ask(0, Operation::Delete).is_ok());
+            leader.wait(1);
+        }
+        assert!(leader.ask(0, initialize(1)).is_ok());
+        leader.reload();
+        assert_eq!(leader.ask(0, write_to(old, 0)), Err(ErrorCode::FencedStateEpoch));
+    }
+}
+
+#[test]
+fn the_epoch_of_the_last_writer_survives_reads_and_snapshots_but_no_write_of_kafka() {
+    let mut leader = Leader::new();
+    assert!(leader.ask(0, initialize(1)).is_ok());
+    let (time, _) = origin(&mut leader, 2);
+    assert!(leader.ask(0, write_to(time, 3)).is_ok());
+    for leader_epoch in 4..10 {
+        leader.reload();
+        assert_eq!(origin(&mut leader, leader_epoch), (time, Some(3)));
+    }
+    assert!(leader.ask(0, write_to(None, 9)).is_ok());
+    assert_eq!(origin(&mut leader, 9), (time, None));
 }
 
 #[test]
@@ -155,8 +209,8 @@ fn a_late_write_changes_neither_the_start_offset_nor_newer_states() {
         assert_eq!(leader.ask(0, operation), Ok(Outcome::Done));
     }
     let batches = vec![batch(5, 6, 0, 1), batch(7, 8, 2, 2), batch(9, 9, 0, 1)];
-    let state = StoredState { state_epoch: 0, start_offset: 5, batches };
-    assert_eq!(leader.ask(0, Operation::Read { leader_epoch: 0 }), Ok(Outcome::State(state)));
+    let state = StoredState { state_epoch: 0, start_offset: 5, batches, ..StoredState::default() };
+    assert_eq!(leader.ask(0, read(0)), Ok(Outcome::State(state)));
 }
 
 #[test]
@@ -240,7 +294,7 @@ fn any_step() -> impl Strategy<Value = Step> {
     let written = (1..4, 1..4, -1..30i64, any_batches());
     let operation = prop_oneof![
         2 => (0..3).prop_map(initialize),
-        2 => (0..3).prop_map(|leader_epoch| Operation::Read { leader_epoch }),
+        2 => (0..3).prop_map(read),
         12 => written.prop_map(|(state, leader, start, batches)| write(state, leader, start, batches)),
         1 => Just(Operation::Delete),
     ];

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use coordinator::share_state::{SharePartitionKey, StateError, StateUpdate};
+use coordinator::share_state::{SharePartitionKey, StateError, StateUpdate, StoredState};
 use futures::future::OptionFuture;
 use futures::{StreamExt, stream};
 use metadata::Image;
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::deliveries::settings;
 use super::delivery::{Delivery, Failure, Waiter};
-use super::{dead_letters, persister};
+use super::{dead_letters, persister, recovery};
 use crate::Broker;
 use crate::coordinators::groups::check_share_groups;
 
@@ -27,6 +27,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of concurrent writes of dead letters for one partition.
 const DEAD_LETTER_WRITES_MAX: usize = 256;
+/// The share coordinator's error for a share partition without a state.
+const NO_STATE: ErrorCode = ErrorCode::InvalidRequest;
+
+/// The state epoch and the time of the initialization from which the state in memory descends.
+type Initialization = (i32, Option<i64>);
 
 /// Runs until the group stops using the partition, the leadership ends, or the share coordinator fences this broker.
 pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
@@ -68,17 +73,17 @@ impl Driver {
 
     /// Reads and writes take turns, so that the share coordinator sees them in order.
     async fn store(&self) -> Result<(), Failure> {
-        let mut state_epoch = -1;
+        let mut initialization = (-1, None);
         loop {
             if self.delivery.is_loading() {
                 tokio::select! {
                     biased;
                     () = self.retired() => return Ok(()),
-                    loaded = self.load(&mut state_epoch) => loaded?,
+                    loaded = self.load(&mut initialization) => loaded?,
                 }
             }
             if let Some((write, waiters)) = self.begin_write() {
-                self.write(state_epoch, write, waiters).await?;
+                self.write(initialization, write, waiters).await?;
             } else if self.broker.coordinators.deliveries.retire(&self.delivery) {
                 return Ok(());
             } else if !self.delivery.is_loading() {
@@ -113,16 +118,15 @@ impl Driver {
     }
 
     /// Reads the stored state. It replaces the state in memory if there is none, or if somebody has reset or deleted the group.
-    async fn load(&self, state_epoch: &mut i32) -> Result<(), Failure> {
+    async fn load(&self, initialization: &mut Initialization) -> Result<(), Failure> {
         let (begun, is_loaded) = (Instant::now(), self.delivery.inspect(|_| ()).is_some());
-        let read = persister::read(&self.broker, &self.delivery.key, self.delivery.partition().leader_epoch).await;
-        match read.map_err(failure) {
+        match self.read_and_recover().await {
             Ok(stored) => {
                 let continues =
                     self.delivery.inspect(|records| records.continues(stored.start_offset, &stored.batches));
-                if stored.state_epoch != *state_epoch || continues != Some(true) {
+                if (stored.state_epoch, stored.initialized_ms) != *initialization || continues != Some(true) {
                     self.replace(self.restore(stored.start_offset, &stored.batches).await?);
-                    *state_epoch = stored.state_epoch;
+                    *initialization = (stored.state_epoch, stored.initialized_ms);
                     self.broker.coordinators.deliveries.meters.load_time.note_duration(begun.elapsed());
                 }
             }
@@ -138,6 +142,30 @@ impl Driver {
         self.delivery.state.lock().must_read = false;
         self.delivery.changed.notify_waiters();
         Ok(())
+    }
+
+    /// Returns the stored state. Initializes it again if it is lost, or if the log has lost some of its records.
+    async fn read_and_recover(&self) -> Result<StoredState, Failure> {
+        let (broker, delivery) = (&self.broker, &*self.delivery);
+        let read = || persister::read(broker, &delivery.key, delivery.partition().leader_epoch);
+        let recovered = match read().await {
+            Ok(stored) => {
+                let Some(lost) = recovery::first_lost_offset(&delivery.partition().log, &stored) else {
+                    return Ok(stored);
+                };
+                let unfinished = self.restore(stored.start_offset, &stored.batches).await?.start_offset();
+                recovery::move_back(broker, delivery, stored.state_epoch, unfinished.min(lost)).await
+            }
+            Err(error) if error.code == NO_STATE && recovery::is_assigned(broker, &delivery.key).await => {
+                // `latest` must not skip records that this leader knows to be unfinished.
+                let unfinished = delivery.inspect(SharePartition::start_offset).unwrap_or(i64::MAX);
+                let reset = self.reset_offset(self.settings().offset_reset).await?;
+                recovery::start_again(broker, delivery, unfinished.min(reset)).await
+            }
+            Err(error) => Err(error),
+        };
+        recovered.map_err(failure)?;
+        read().await.map_err(failure)
     }
 
     fn replace(&self, records: SharePartition) {
@@ -183,9 +211,18 @@ impl Driver {
     }
 
     /// Fails if the share coordinator will reject all further writes.
-    async fn write(&self, state_epoch: i32, write: StateWrite, waiters: Vec<Waiter>) -> Result<(), Failure> {
-        let update = update(&write, state_epoch, self.delivery.partition().leader_epoch);
-        let result = persister::write(&self.broker, &self.delivery.key, update).await.map_err(failure);
+    async fn write(
+        &self,
+        initialization: Initialization,
+        write: StateWrite,
+        waiters: Vec<Waiter>,
+    ) -> Result<(), Failure> {
+        let update = update(&write, initialization, self.delivery.partition().leader_epoch);
+        let result = persister::write(&self.broker, &self.delivery.key, update).await;
+        if result.as_ref().is_err_and(|error| error.code == NO_STATE) {
+            self.delivery.verify();
+        }
+        let result = result.map_err(failure);
         let fenced = result.clone().err().filter(|failure| is_final(failure.code));
         match (&fenced, &result) {
             // Before the responses, so that the next request loads the state again.
@@ -282,9 +319,16 @@ impl Driver {
     }
 }
 
-fn update(write: &StateWrite, state_epoch: i32, leader_epoch: i32) -> StateUpdate {
+fn update(write: &StateWrite, (state_epoch, initialized_ms): Initialization, leader_epoch: i32) -> StateUpdate {
     let StateWrite { start_offset, delivery_complete_count, .. } = *write;
-    StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches: write.batches.clone() }
+    StateUpdate {
+        state_epoch,
+        initialized_ms,
+        leader_epoch,
+        start_offset,
+        delivery_complete_count,
+        batches: write.batches.clone(),
+    }
 }
 
 /// Translates an error of the share coordinator for a member, as Kafka does.

@@ -21,6 +21,7 @@ pub(crate) mod state_messages;
 mod driver;
 mod keys;
 mod lanes;
+mod recovery;
 mod state_channel;
 pub(super) mod window;
 

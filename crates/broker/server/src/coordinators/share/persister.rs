@@ -50,7 +50,9 @@ pub(crate) async fn read(
     key: &SharePartitionKey,
     leader_epoch: i32,
 ) -> Result<StoredState, StateError> {
-    match execute::<ReadShareGroupStateRequest>(broker, key, Operation::Read { leader_epoch }).await? {
+    match execute::<ReadShareGroupStateRequest>(broker, key, Operation::Read { leader_epoch, include_origin: true })
+        .await?
+    {
         Outcome::State(state) => Ok(state),
         _ => Err(ErrorCode::UnknownServerError.into()),
     }

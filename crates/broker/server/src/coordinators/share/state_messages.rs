@@ -129,27 +129,44 @@ impl RequestEntry for initialize::PartitionData {
 
 impl RequestEntry for read::PartitionData {
     fn new(partition: i32, operation: Operation) -> Option<Self> {
-        let Operation::Read { leader_epoch } = operation else { return None };
-        Some(Self { partition, leader_epoch })
+        let Operation::Read { leader_epoch, include_origin } = operation else { return None };
+        Some(Self { partition, leader_epoch, include_origin })
     }
 
     fn operation(&self) -> Operation {
-        Operation::Read { leader_epoch: self.leader_epoch }
+        Operation::Read { leader_epoch: self.leader_epoch, include_origin: self.include_origin }
     }
 }
 
 impl RequestEntry for write::PartitionData {
     fn new(partition: i32, operation: Operation) -> Option<Self> {
         let Operation::Write(update) = operation else { return None };
-        let StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches } = update;
-        let state_batches = convert_state_batches!(batches => write::StateBatch);
-        Some(Self { partition, state_epoch, leader_epoch, start_offset, delivery_complete_count, state_batches })
+        let StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = update;
+        let state_batches = convert_state_batches!(update.batches => write::StateBatch);
+        let initialized_ms = update.initialized_ms.unwrap_or(-1);
+        Some(Self {
+            partition,
+            state_epoch,
+            initialized_ms,
+            leader_epoch,
+            start_offset,
+            delivery_complete_count,
+            state_batches,
+        })
     }
 
     fn operation(&self) -> Operation {
         let Self { state_epoch, leader_epoch, start_offset, delivery_complete_count, .. } = *self;
         let batches = convert_state_batches!(self.state_batches => StateBatch);
-        Operation::Write(StateUpdate { state_epoch, leader_epoch, start_offset, delivery_complete_count, batches })
+        let initialized_ms = Some(self.initialized_ms).filter(|time| *time >= 0);
+        Operation::Write(StateUpdate {
+            state_epoch,
+            initialized_ms,
+            leader_epoch,
+            start_offset,
+            delivery_complete_count,
+            batches,
+        })
     }
 }
 
@@ -181,16 +198,24 @@ impl ResponseEntry for deleted::PartitionResult {}
 
 impl ResponseEntry for state::PartitionResult {
     fn new(outcome: Outcome) -> Self {
-        let Outcome::State(StoredState { state_epoch, start_offset, batches }) = outcome else {
+        let Outcome::State(StoredState { state_epoch, initialized_ms, writer_epoch, start_offset, batches }) = outcome
+        else {
             return Self::default();
         };
         let state_batches = convert_state_batches!(batches => state::StateBatch);
-        Self { state_epoch, start_offset, state_batches, ..Self::default() }
+        let (initialized_ms, writer_epoch) = (initialized_ms.unwrap_or(-1), writer_epoch.unwrap_or(-1));
+        Self { state_epoch, initialized_ms, writer_epoch, start_offset, state_batches, ..Self::default() }
     }
 
     fn outcome(&self) -> Outcome {
         let batches = convert_state_batches!(self.state_batches => StateBatch);
-        Outcome::State(StoredState { state_epoch: self.state_epoch, start_offset: self.start_offset, batches })
+        Outcome::State(StoredState {
+            state_epoch: self.state_epoch,
+            initialized_ms: Some(self.initialized_ms).filter(|time| *time >= 0),
+            writer_epoch: Some(self.writer_epoch).filter(|epoch| *epoch >= 0),
+            start_offset: self.start_offset,
+            batches,
+        })
     }
 }
 

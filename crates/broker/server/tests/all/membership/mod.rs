@@ -2,6 +2,7 @@
 
 mod lost_metadata;
 mod replicas;
+mod share_groups;
 mod transactions;
 
 use std::net::IpAddr;
