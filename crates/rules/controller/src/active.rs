@@ -215,8 +215,8 @@ impl ActiveController {
         let records = match dead {
             Some(broker) => departures::fence(context, broker),
             None if self.preferred.due_ms <= now_ms => {
-                let is_paused = |record: &MetadataRecord| matches!(record, MetadataRecord::PartitionChange(change) if self.moves.pauses_preferred(change.topic_id, change.partition_id, now_ms));
-                self.preferred.run(preferred_elections(context).filter(|record| !is_paused(record)), now_ms)
+                let elections = preferred_elections(context).filter(|record| !self.moves.pauses(record, now_ms));
+                self.preferred.run(elections, now_ms)
             }
             None if self.unclean.due_ms <= now_ms => self.unclean.run(unclean_elections(context), now_ms),
             None => Vec::new(),

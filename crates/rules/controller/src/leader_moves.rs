@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use metadata::{Image, Partition};
 use protocol::messages::alter_partition_request::PartitionData as Proposal;
 use protocol::messages::alter_partition_response::PartitionData;
-use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, MetadataRecord};
 use protocol::{ErrorCode, Uuid};
 use replica::{LeaderMove, MoveReason};
 
@@ -19,7 +19,7 @@ use crate::{Context, Decision};
 /// A partition leaves an unreachable or unfit leader once in this time, so that leaders cannot move in circles.
 const MOVE_INTERVAL_MS: i64 = 600_000;
 /// After a move, the periodic election of the preferred leader skips the partition for this time.
-const PREFERRED_PAUSE_MS: i64 = 3_600_000;
+pub const PREFERRED_PAUSE_MS: i64 = 3_600_000;
 
 /// Returns the entry of AlterPartition that asks for another leader.
 pub fn leader_move(number: i32, LeaderMove { reason, leader_epoch, partition_epoch }: LeaderMove) -> Proposal {
@@ -57,9 +57,10 @@ impl RecentMoves {
         })
     }
 
-    /// Whether the periodic election must leave a partition alone, because it could return to the same bad leader.
-    pub(crate) fn pauses_preferred(&self, topic_id: Uuid, number: i32, now_ms: i64) -> bool {
-        self.0.get(&(topic_id, number)).is_some_and(|at_ms| now_ms - at_ms < PREFERRED_PAUSE_MS)
+    /// Whether the periodic election must omit a change, because the partition could return to the same bad leader.
+    pub(crate) fn pauses(&self, election: &MetadataRecord, now_ms: i64) -> bool {
+        let MetadataRecord::PartitionChange(change) = election else { return false };
+        self.0.get(&(change.topic_id, change.partition_id)).is_some_and(|at_ms| now_ms - at_ms < PREFERRED_PAUSE_MS)
     }
 }
 

@@ -99,7 +99,7 @@ pub use directories::{
 };
 pub use disk_health::DiskHealth;
 pub use elections::{elect_leaders, empty_leader};
-pub use leader_moves::{leader_move, moves_leaders};
+pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};

@@ -11,8 +11,8 @@ impl Context {
         self.remove_early() || self.reserve.release(&*self.host.disk)
     }
 
-    /// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else cut records. Returns whether there was anything to
-    /// remove.
+    /// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else cut records.
+    /// Returns whether there was anything to remove.
     pub(super) fn free_space(&self) -> bool {
         if self.remove_early() {
             return true;

@@ -12,16 +12,13 @@ use storage::Log;
 use super::{LocalReplica, PartitionId};
 use crate::log_dirs::directories::Directories;
 
-/// A former leader has its fault for this time. The controller pauses its preferred elections for as long.
-const MOVE_MS: i64 = 3_600_000;
-
 #[derive(Default)]
 pub(crate) struct Faults(Mutex<Found>);
 
 #[derive(Default)]
 struct Found {
     current: Vec<ReplicaFault>,
-    /// The last move of each partition, with its uptime.
+    /// The last move of each partition, with its uptime. It stays as long as the controller pauses the preferred election.
     moves: BTreeMap<PartitionId, (i64, ReplicaFault)>,
     move_counts: BTreeMap<i8, u64>,
 }
@@ -57,7 +54,7 @@ impl Faults {
         }
         let mut found = self.0.lock();
         found.current = current;
-        found.moves.retain(|_, (at_ms, _)| now_ms - *at_ms < MOVE_MS);
+        found.moves.retain(|_, (at_ms, _)| now_ms - *at_ms < controller::PREFERRED_PAUSE_MS);
     }
 }
 
