@@ -99,8 +99,10 @@ fn withdraw(
     old: &Partition,
     proposal: &Proposal,
 ) -> Result<Decision<PartitionData>, ErrorCode> {
-    let change =
+    let mut change =
         rules.change(proposal.partition_index, old, Cause::Offline(sender)).ok_or(ErrorCode::InvalidRequest)?;
+    // A record with a leader starts a leader epoch. No earlier fetch can then return the sender to the ISR, so it may empty its log.
+    change.leader = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?.leader;
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
     if new.isr.len() < rules.min_insync_replicas() || !old.isr.contains(&new.leader) {
         return Err(ErrorCode::NotEnoughReplicas);

@@ -33,6 +33,13 @@ pub enum Effect {
         /// The leader epoch of the truncation. The log rejects it if it knows a newer epoch.
         leader_epoch: i32,
     },
+    /// Like `StartAgainAt`, but the leader has all committed records, and the follower copies them again.
+    StartAnew {
+        /// The log start offset.
+        offset: i64,
+        /// The leader epoch of the truncation. The log rejects it if it knows a newer epoch.
+        leader_epoch: i32,
+    },
     /// Raise the log start offset. The high watermark rises with it if it is lower.
     RaiseLogStart {
         /// The new log start offset.
@@ -77,7 +84,7 @@ pub enum MoveReason {
     /// This follower is in the ELR, and gets no answers from the leader. It wants to lead. The shell sends the request only if the leader
     /// accepts no connection, and enough other replicas do: see [`Replica::peers_needed`](crate::Replica::peers_needed).
     Unreachable = 3,
-    /// This leader is much slower than its followers. Any other in-sync replica should lead.
+    /// This leader is much slower than its followers, or its log has a hole. Any other in-sync replica should lead.
     Unfit = 4,
 }
 

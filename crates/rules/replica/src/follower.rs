@@ -1,5 +1,7 @@
 //! The follower: where it fetches, and when it truncates its log.
 
+use protocol::records::OFFSET_MAX;
+
 use crate::{Effect, EpochEnd, FetchAnswer, FetchPosition, LogOffsets, divergence};
 
 /// The longest time for which a follower keeps committed records that its leader lacks, unless it can lead itself.
@@ -19,7 +21,7 @@ enum Step {
 /// The role of a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Follower {
-    leader: i32,
+    pub(crate) leader: i32,
     leader_epoch: i32,
     step: Step,
     /// Whether the records that this log has deleted are known to be those of the leader. After an unclean election, the leader can have new
@@ -35,6 +37,9 @@ pub(crate) struct Follower {
     pub(crate) keeps_since_ms: Option<i64>,
     /// Whether the controller can make this follower the leader on its request. Apache Kafka cannot.
     pub(crate) can_move_leader: bool,
+    /// Whether the follower only checks its leader before a new copy. It fetches beyond the end of any log. The leader does not count such a
+    /// fetch, and answers where the common records end.
+    pub(crate) probes: bool,
 }
 
 impl Follower {
@@ -50,6 +55,7 @@ impl Follower {
             answered_ms: now_ms,
             keeps_since_ms: None,
             can_move_leader: true,
+            probes: false,
         }
     }
 
@@ -78,6 +84,7 @@ impl Follower {
         }
         let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, log.latest_epoch);
         let (log_start, offset) = if self.doubts_start(log) { (0, 0) } else { (log.start, log.end) };
+        let offset = if self.probes { OFFSET_MAX } else { offset };
         let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start };
         self.step = Step::Fetching(position);
         Some(Effect::Fetch { leader: self.leader, position, backoff })
@@ -86,7 +93,7 @@ impl Follower {
     /// Whether the follower must fetch like a new replica, to learn where the leader's log starts. A fetch from its own end could bring it
     /// into the ISR without the leader's first records.
     fn doubts_start(&self, log: &LogOffsets) -> bool {
-        !self.knows_start && log.latest_epoch.is_none() && log.start == log.end && log.start > 0
+        !self.knows_start && log.latest_epoch.is_none() && log.is_empty() && log.start > 0
     }
 
     fn asks_for_start(&self, log: &LogOffsets) -> bool {
@@ -110,6 +117,10 @@ impl Follower {
         self.keeps_since_ms.take_if(|_| !matches!(answer, FetchAnswer::Error(_)));
         match answer {
             _ if !answer.is_possible() => self.continue_fetching(log, true),
+            FetchAnswer::DivergingEpoch { .. } | FetchAnswer::OutOfRange { .. } if self.probes => {
+                Some(self.start_anew(log))
+            }
+            _ if self.probes => self.continue_fetching(log, true),
             FetchAnswer::Records { log_start, .. }
             | FetchAnswer::OverlappingRecords { log_start }
             | FetchAnswer::OutOfRange { log_start, .. }
@@ -173,6 +184,11 @@ impl Follower {
         }
         self.step = Step::Truncating;
         Effect::Truncate { offset, leader_epoch: self.leader_epoch }
+    }
+
+    pub(crate) fn start_anew(&mut self, log: &LogOffsets) -> Effect {
+        (self.step, self.probes) = (Step::Truncating, false);
+        Effect::StartAnew { offset: log.start, leader_epoch: self.leader_epoch }
     }
 
     fn start_again_at(&mut self, offset: i64) -> Effect {

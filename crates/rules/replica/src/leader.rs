@@ -121,8 +121,13 @@ impl Leader {
         let has_new_records = std::mem::replace(&mut self.measured_end, now.log.end) < now.log.end;
         let slowest_ms = self.in_sync_followers().map(|follower| follower.confirmation_ms).max();
         let Some(slowest_ms) = slowest_ms.filter(|_| has_new_records) else { return };
-        let is_slow = self.lateness.add(now.uptime_ms, write_ms - slowest_ms, settings);
-        if is_slow && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
+        if self.lateness.add(now.uptime_ms, write_ms - slowest_ms, settings) {
+            self.hand_over(now);
+        }
+    }
+
+    pub(crate) fn hand_over(&mut self, now: Now) {
+        if self.isr.committed().len() > 1 && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
             self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms });
         }
     }

@@ -11,10 +11,11 @@
 //! | [`Replica::follower_fetched`] | a follower sent a fetch request to this leader |
 //! | [`Replica::isr_answered`] | the controller answered an AlterPartition request, or the request timed out |
 //! | [`Replica::fetch_answered`] | the leader answered a fetch request of this follower, or the request timed out |
-//! | [`Replica::truncated`] | the shell executed [`Effect::Truncate`] or [`Effect::StartAgainAt`] |
+//! | [`Replica::truncated`] | the shell executed [`Effect::Truncate`], [`Effect::StartAgainAt`] or [`Effect::StartAnew`] |
 //! | [`Replica::commit_awaited`] | a request waits until the followers have its records |
 //! | [`Replica::disk_measured`] | before each tick, if the log directory has finished a write since the last one |
 //! | [`Replica::moves_unsupported`] | the controller does not understand [`Effect::MoveLeader`] |
+//! | [`Replica::hand_over`], [`Replica::start_anew`] | the log has a hole |
 //! | [`Replica::directory_failed`] | the log directory is offline |
 //! | [`Replica::configure`] | a setting changed |
 //! | [`Replica::tick`] | at least twice in each `replica.lag.time.max.ms` |
@@ -25,6 +26,7 @@
 //! | [`Effect::AppendFetched`] | append the records of the answer to the log before the next input |
 //! | [`Effect::Truncate`] | remove the records at and above an offset |
 //! | [`Effect::StartAgainAt`] | remove all records, and continue the log at another offset |
+//! | [`Effect::StartAnew`] | the same, to copy the leader's log again |
 //! | [`Effect::RaiseLogStart`] | delete the records below an offset, as the leader did |
 //! | [`Effect::RaiseHighWatermark`] | let consumers read up to this offset, and answer the producers that waited for it |
 //! | [`Effect::AlterPartition`] | ask the controller to change the in-sync replicas (ISR) |
@@ -72,6 +74,7 @@ mod handover;
 mod isr;
 mod leader;
 mod log;
+mod new_copy;
 mod partition;
 mod quota;
 mod remote_replica;

@@ -13,6 +13,12 @@ pub struct LogOffsets {
     pub latest_epoch: Option<i32>,
 }
 
+impl LogOffsets {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.start == self.end
+    }
+}
+
 /// The time and the log when an input arrives. The shell reads both while no other input can change the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Now {

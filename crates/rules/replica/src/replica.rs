@@ -42,6 +42,8 @@ pub struct Replica {
     /// The end of the records for whose commit a request has waited.
     awaited_end: i64,
     pub(crate) role: Role,
+    /// The leader whose log should replace the log of this follower.
+    pub(crate) wants_copy_of: Option<i32>,
     /// Number of the last AlterPartition request.
     last_request: u64,
     effects: VecDeque<Effect>,
@@ -63,6 +65,7 @@ impl Replica {
             high_watermark,
             awaited_end: 0,
             role: Role::Idle,
+            wants_copy_of: None,
             last_request: 0,
             effects: VecDeque::new(),
         }
@@ -88,6 +91,7 @@ impl Replica {
         self.is_in_sync = partition.isr.contains(&self.broker_id);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
         (self.has_elr, self.replica_count) = (!partition.elr.is_empty(), partition.replicas.len());
+        self.wants_copy_of.take_if(|leader| partition.leader != Some(*leader) || now.log.is_empty());
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {
             role if partition.leader == Some(self.broker_id) => Role::Leader(self.lead(role, partition, now)),
             Role::Follower(follower) if new == old && partition.leader.is_some() => Role::Follower(follower),
@@ -118,6 +122,7 @@ impl Replica {
         let has_replica = partition.replicas.iter().any(|broker| broker.id == self.broker_id);
         let Some(leader) = partition.leader.filter(|_| has_replica) else { return Role::Idle };
         let mut follower = Follower::new(leader, partition.leader_epoch, self.is_electable, now.uptime_ms);
+        follower.probes = self.wants_copy_of.is_some() && !self.is_electable;
         self.effects.extend(follower.continue_fetching(&now.log, false));
         Role::Follower(follower)
     }
@@ -191,6 +196,13 @@ impl Replica {
         }
     }
 
+    /// Lets a leader with a hole give the partition to another in-sync replica. It tries this once in 10 minutes.
+    pub fn hand_over(&mut self, now: Now) {
+        if let Role::Leader(leader) = &mut self.role {
+            leader.hand_over(now);
+        }
+    }
+
     /// Handles a fetch request of a follower. `epoch_end` is the end of its `last_fetched_epoch` in the leader's log, `None` if the log does
     /// not know the epoch. Returns `None` if the follower may read from its position. Otherwise the leader answers with this diverging epoch.
     ///
@@ -257,9 +269,12 @@ impl Replica {
         if answer != FetchAnswer::Error(ErrorCode::RequestTimedOut) {
             follower.answered_ms = now.uptime_ms;
         }
-        if follower.leader_lacks(&now.log, answer, self.high_watermark)
-            && follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr)
-        {
+        let leader_lacks = follower.leader_lacks(&now.log, answer, self.high_watermark);
+        if follower.probes && (leader_lacks || self.is_electable) {
+            (follower.probes, self.wants_copy_of) = (false, None);
+            return self.effects.extend(follower.continue_fetching(&now.log, false));
+        }
+        if leader_lacks && follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) {
             self.effects.extend(follower.continue_fetching(&now.log, true));
             if self.is_electable {
                 self.move_leader(MoveReason::LacksRecords);
@@ -273,6 +288,7 @@ impl Replica {
 
     /// Notes that the log was truncated, in the leader epoch of the effect.
     pub fn truncated(&mut self, now: Now, leader_epoch: i32) {
+        self.wants_copy_of.take_if(|_| now.log.is_empty());
         let Role::Follower(follower) = &mut self.role else { return };
         if leader_epoch == self.leader_epoch {
             let fetch = follower.truncated(&now.log);

@@ -2,6 +2,7 @@
 //!
 //! They go to [`.saved`](names::SAVED) files in a stray directory. The file `yeoul.cut` distinguishes it from other strays, which stay for
 //! ever. It contains the partition number, and the last time at which the replica was not in sync, in milliseconds since 1970.
+//! The word `replaced` follows if the replica has copied the records again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use crate::segment::Segment;
 use crate::{StorageError, TopicIdPartition};
 
 const NOTE: &str = "yeoul.cut";
+const REPLACED: &str = " replaced";
 /// The saved records stay for this time after their replica is in sync again.
 const KEEP_MS: i64 = 7 * 24 * HOUR_MS;
 const HOUR_MS: i64 = 3_600_000;
@@ -28,6 +30,8 @@ pub(super) struct CutRecords {
     partition: i32,
     /// Up to an hour before the replica was last seen outside the ISR.
     lagged_ms: i64,
+    /// Whether the leader had all these records.
+    is_replaced: bool,
 }
 
 impl LogDir {
@@ -37,6 +41,19 @@ impl LogDir {
     /// # Errors
     /// A refusal or a disk error, also if a copy would take more than half of the free space. Nothing is saved then.
     pub fn save_before_truncation(&self, log: &Log, offset: i64) -> Result<Option<PathBuf>, StorageError> {
+        self.save_from(log, offset, false)
+    }
+
+    /// Like [`save_before_truncation`](LogDir::save_before_truncation) for a whole log that the leader also has. Skips the parts that it
+    /// cannot read, or for which it has no space.
+    ///
+    /// # Errors
+    /// A refusal or a disk error.
+    pub fn save_before_new_copy(&self, log: &Log) -> Result<Option<PathBuf>, StorageError> {
+        self.save_from(log, log.log_start_offset(), true)
+    }
+
+    fn save_from(&self, log: &Log, offset: i64, is_replaced: bool) -> Result<Option<PathBuf>, StorageError> {
         if offset.max(log.log_start_offset()) >= log.log_end_offset() {
             return Ok(None);
         }
@@ -45,15 +62,18 @@ impl LogDir {
         }
         let (TopicIdPartition { topic_id, partition, .. }, lagged_ms) =
             (log.id().clone(), self.context.host.clock.now_ms());
-        let mut cut = CutRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms };
+        let mut cut = CutRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms, is_replaced };
         cut.dir = self.create_stray(log, |dir| {
             let segments = log.segments_from(offset);
             for (index, segment) in segments.iter().enumerate() {
                 // The truncation changes the file that contains its offset, and the last file has spare space at its end.
-                let is_final = segment.base_offset() > offset && index + 1 < segments.len();
+                let is_final = (is_replaced || segment.base_offset() > offset) && index + 1 < segments.len();
                 let target = dir.join(names::of_offset(segment.base_offset().max(offset), names::SAVED));
                 if !is_final || self.context.host.disk.hard_link(&segment.path(names::LOG), &target).is_err() {
-                    self.copy_from(segment, offset, &target)?;
+                    match self.copy_from(segment, offset, &target) {
+                        Err(error) if is_replaced => tracing::warn!(%error, "the saved log lacks a part of a segment"),
+                        copied => copied?,
+                    }
                 }
             }
             self.context.store_note(dir, &cut)
@@ -93,25 +113,27 @@ impl LogDir {
         });
     }
 
-    /// Returns the stray directories with cut records, or nothing while another thread changes them. Never blocks.
+    /// Returns the stray directories with records that a leader lacked, or nothing while another thread changes them. Never blocks.
     pub fn cut_record_dirs(&self) -> Vec<PathBuf> {
-        self.context.cut_records.try_lock().iter().flat_map(|all| all.iter().map(|cut| cut.dir.clone())).collect()
+        let all = self.context.cut_records.try_lock();
+        all.iter().flat_map(|all| all.iter()).filter(|cut| !cut.is_replaced).map(|cut| cut.dir.clone()).collect()
     }
 }
 
 impl Context {
     fn store_note(&self, dir: &Path, cut: &CutRecords) -> Result<(), StorageError> {
-        let text = format!("{} {}\n", cut.partition, cut.lagged_ms);
+        let text = format!("{} {}{}\n", cut.partition, cut.lagged_ms, if cut.is_replaced { REPLACED } else { "" });
         Ok(store_whole(&*self.host.disk, &dir.join(NOTE), text.as_bytes())?)
     }
 
     /// Reads the note of a stray directory. `None` if the directory has no valid note, so that it stays.
     pub(super) fn load_cut_records(&self, dir: &Path) -> Option<CutRecords> {
         let text = String::from_utf8(load_whole(&*self.host.disk, &dir.join(NOTE)).ok()??).ok()?;
-        let (partition, lagged_ms) = text.trim_end().split_once(' ')?;
+        let is_replaced = text.contains(REPLACED);
+        let (partition, lagged_ms) = text.trim_end().trim_end_matches(REPLACED).split_once(' ')?;
         let topic_id = partition_metadata::load(&*self.host.disk, &dir.join(partition_metadata::NAME)).ok()??;
         let lagged_ms = lagged_ms.parse().ok().filter(|ms| *ms >= 0)?;
-        Some(CutRecords { dir: dir.to_owned(), topic_id, partition: partition.parse().ok()?, lagged_ms })
+        Some(CutRecords { dir: dir.to_owned(), topic_id, partition: partition.parse().ok()?, lagged_ms, is_replaced })
     }
 
     /// Removes the oldest cut records, because the disk is full. Returns whether there were any.

@@ -504,6 +504,19 @@ fn saved_records_stay_for_seven_days_after_their_replica_is_in_sync() {
 }
 
 #[sim::test]
+fn the_saved_log_of_a_new_copy_is_complete_and_is_no_problem() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let (log, batches) = long_follower(&dir);
+    dir.save_before_new_copy(&log).unwrap();
+    log.restart_at(0, 1).unwrap();
+    log.append_fetched(fetched(999, 0, 1), 1).unwrap().wait().unwrap();
+    dir.close().unwrap();
+    assert!(open(&disk, 2).unwrap().0.cut_record_dirs().is_empty());
+    assert!(saved_bytes(&disk) == batches.concat());
+}
+
+#[sim::test]
 fn a_copy_of_cut_records_never_fills_the_disk() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

@@ -60,7 +60,7 @@ fn report(replica: &LocalReplica, reason: MoveReason) {
             "this replica takes over from a leader that accepts no connection. Check the network between the brokers"
         }
         MoveReason::Unfit => {
-            "this leader hands over, because its disk is much slower than those of its followers. Check the disk"
+            "this leader hands over, because its log is damaged or its disk is much slower than those of its followers. Check the disk"
         }
     };
     tracing::warn!(partition = %replica.log().id(), "{message}");

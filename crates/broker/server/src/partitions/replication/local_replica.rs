@@ -256,9 +256,12 @@ impl LocalReplica {
                     state.fetcher.iter_mut().for_each(|fetcher| fetcher.fetch(&self.shared, position, state.failures));
                 }
                 Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
-                Effect::Truncate { offset, leader_epoch } | Effect::StartAgainAt { offset, leader_epoch } => {
-                    let restarts = matches!(effect, Effect::StartAgainAt { .. });
-                    work = Some(DiskWork::Truncate(Truncation { offset, leader_epoch, restarts }));
+                Effect::Truncate { offset, leader_epoch }
+                | Effect::StartAgainAt { offset, leader_epoch }
+                | Effect::StartAnew { offset, leader_epoch } => {
+                    let restarts = !matches!(effect, Effect::Truncate { .. });
+                    let starts_anew = matches!(effect, Effect::StartAnew { .. });
+                    work = Some(DiskWork::Truncate(Truncation { offset, leader_epoch, restarts, starts_anew }));
                 }
                 Effect::RaiseLogStart { offset } => {
                     // After a failure, the next tick repeats the effect.
@@ -320,8 +323,9 @@ impl LocalReplica {
                 // Retention calls no watcher, and the followers must learn the new log start offset.
                 self.log().wake_watchers();
             }
-            // A follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
-            if self.location.load().directory.is_full() && rules.check_leader(None).is_ok() {
+            // A full follower withdraws only when it misses records. Otherwise its next fetch would return it to the ISR.
+            let is_full_leader = self.location.load().directory.is_full() && rules.check_leader(None).is_ok();
+            if is_full_leader || rules.wants_to_withdraw() {
                 self.shared.withdrawals.put(self.id, ());
             }
         });
@@ -377,6 +381,11 @@ impl LocalReplica {
         rules.slow_followers(now_ms).map(|id| (Fault::SlowFollower, id)).chain(own).collect()
     }
 
+    /// Leaves the ISR, and then replaces the log with a copy from broker `leader`. The caller has read that whole log without an error.
+    pub(crate) fn start_anew(&self, leader: i32) {
+        self.input(|rules, now| rules.start_anew(now, leader));
+    }
+
     pub(super) fn moves_unsupported(&self) {
         self.state.lock().rules.moves_unsupported();
     }
@@ -415,6 +424,11 @@ impl LocalReplica {
             }
             diverging
         })
+    }
+
+    /// Gives the partition to another in-sync replica, because the log has a hole.
+    pub(crate) fn hand_over(&self) {
+        self.input(Replica::hand_over);
     }
 
     /// Whether `leader.replication.throttled.rate` applies to a follower now.

@@ -10,7 +10,7 @@
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
 //! | `leader_moves` | a task that asks the controller for another leader, if this one lacks records, is unreachable or is slow |
 //! | `faults` | the faults of the replicas, for the console and the metrics |
-//! | `withdrawals` | a task that leaves the ISR while the disk is full |
+//! | `withdrawals` | a task that leaves the ISR while the disk is full, or before a new copy |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
 //!

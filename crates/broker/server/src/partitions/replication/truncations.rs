@@ -18,6 +18,8 @@ pub(super) struct Truncation {
     pub(super) leader_epoch: i32,
     /// Whether the log loses all records, and also starts at the offset.
     pub(super) restarts: bool,
+    /// Whether the follower copies the removed records again, so that none is lost.
+    pub(super) starts_anew: bool,
 }
 
 /// Truncations in the same log directory.
@@ -41,20 +43,25 @@ pub(super) async fn run(mut truncations: Truncations) {
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.
-fn save(replica: &LocalReplica, &Truncation { offset, leader_epoch, .. }: &Truncation, has_warned: bool) -> bool {
+fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bool {
+    let Truncation { offset, leader_epoch, starts_anew, .. } = *truncation;
     let log = replica.log();
-    if offset >= log.high_watermark() || !replica.is_in_epoch(leader_epoch) {
+    if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
         return true;
     }
-    let (partition, saved) = (log.id(), replica.directory().dir.save_before_truncation(&log, offset));
+    let (partition, dir) = (log.id(), replica.directory().dir);
+    let saved = if starts_anew { dir.save_before_new_copy(&log) } else { dir.save_before_truncation(&log, offset) };
     match &saved {
+        Ok(Some(dir)) if starts_anew => {
+            tracing::info!(%partition, dir = %dir.display(), "this directory keeps the follower's old log for 7 days");
+        }
         Ok(Some(dir)) => tracing::error!(
             %partition, from = log.log_end_offset(), to = offset, dir = %dir.display(),
             "the follower truncates committed records, which the leader lacks after an unclean election or a restored backup. This \
              directory keeps them for 7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
         ),
         Err(error) if !has_warned => {
-            tracing::error!(%partition, %error, "the follower stays out of sync until it can save the committed records that its leader lacks");
+            tracing::error!(%partition, %error, "the follower stays out of sync until it can save its committed records");
         }
         _ => {}
     }
@@ -80,7 +87,9 @@ async fn truncate(truncations: Truncations) {
 
 fn report(log: &Log, truncation: &Truncation) {
     let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
-    if to < from {
+    if truncation.starts_anew {
+        tracing::warn!(%partition, "the follower copies its whole log again from the leader. No record is lost");
+    } else if to < from {
         tracing::info!(%partition, from, to, "the follower truncates records that the leader does not have");
     } else if truncation.restarts {
         tracing::info!(%partition, from, to, "the follower continues at the leader's log start offset");
@@ -93,7 +102,7 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
     let _truncating = directory.truncating.lock();
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
-    for (replica, Truncation { offset, leader_epoch, restarts }) in current {
+    for (replica, Truncation { offset, leader_epoch, restarts, .. }) in current {
         let start = if *restarts { Some(*offset) } else { start_of_new_copy(replica, *offset)? };
         match start.map(|start| replica.log().restart_at(start, *leader_epoch)) {
             None => shortened.push((replica.log(), *offset, *leader_epoch)),

@@ -1,4 +1,4 @@
-//! Removes this broker from the in-sync replicas of partitions whose records it cannot store.
+//! Removes this broker from the in-sync replicas of partitions whose records it cannot store, or must copy again.
 //!
 //! A full disk does not stop a broker. Without this, its partitions would keep a leader that rejects all records, or wait for a follower
 //! until `replica.lag.time.max.ms` ends.
@@ -30,7 +30,7 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
             if partitions > 0 {
                 tracing::warn!(
                     partitions,
-                    "the broker left the in-sync replicas of partitions whose records it cannot store"
+                    "the broker left the in-sync replicas of partitions whose records it cannot store or must copy again"
                 );
             }
         }

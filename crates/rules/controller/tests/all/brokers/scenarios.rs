@@ -294,7 +294,10 @@ fn a_replica_withdraws_from_the_isr_only_while_enough_others_remain() {
         shell.alter(&AlterPartitionRequest { broker_id, broker_epoch: shell.epoch(broker_id), topics });
         (shell.partition(0).leader, shell.partition(0).isr.clone())
     };
-    assert_eq!(withdraw(&mut three_replicas(), 2), (1, vec![1, 3]));
+    let mut shell = three_replicas();
+    let leader_epoch = shell.partition(0).leader_epoch;
+    assert_eq!(withdraw(&mut shell, 2), (1, vec![1, 3]));
+    assert_eq!(shell.partition(0).leader_epoch, leader_epoch + 1);
     let mut shell = three_replicas();
     assert_eq!(withdraw(&mut shell, 1), (2, vec![2, 3]));
     assert_eq!(withdraw(&mut shell, 2), (2, vec![2, 3]));

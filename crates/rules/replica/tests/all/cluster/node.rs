@@ -110,7 +110,9 @@ impl Node {
                 outside.messages.push(Message::Fetch { leader, fetch });
             }
             Effect::AppendFetched { .. } => self.log.append(records),
-            Effect::Truncate { .. } | Effect::StartAgainAt { .. } => process.truncation = Some(effect),
+            Effect::Truncate { .. } | Effect::StartAgainAt { .. } | Effect::StartAnew { .. } => {
+                process.truncation = Some(effect)
+            }
             Effect::MoveLeader(wish) => outside.messages.push(Message::MoveLeader(sender, wish)),
             Effect::RaiseLogStart { offset } => self.log.raise_start(offset),
             Effect::RaiseHighWatermark { offset } => {
@@ -172,7 +174,9 @@ impl Node {
                 self.log.truncate(offset);
                 Some(leader_epoch)
             }
-            Some(Effect::StartAgainAt { offset, leader_epoch }) if !rejected(leader_epoch) => {
+            Some(Effect::StartAgainAt { offset, leader_epoch } | Effect::StartAnew { offset, leader_epoch })
+                if !rejected(leader_epoch) =>
+            {
                 self.log.start_again_at(offset);
                 Some(leader_epoch)
             }

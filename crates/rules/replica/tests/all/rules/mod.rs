@@ -2,6 +2,7 @@
 
 mod bad_machines;
 mod hostile;
+mod new_copies;
 mod reassignments;
 mod reports;
 

@@ -1,0 +1,69 @@
+//! Followers that replace their logs, and leaders with holes.
+
+use super::*;
+
+fn epoch_ends_at(end_offset: i64) -> FetchAnswer {
+    let local = Some(EpochEnd { epoch: 5, end_offset: 10 });
+    FetchAnswer::DivergingEpoch { leader: EpochEnd { epoch: 5, end_offset }, local }
+}
+
+fn next_epoch(isr: &[i32], elr: &[i32]) -> PartitionState {
+    PartitionState { leader_epoch: 6, partition_epoch: 8, elr: elr.to_vec(), ..partition(isr) }
+}
+
+/// Returns a follower that wanted a new copy before this metadata arrived, and its last fetch.
+fn wishing(next: &PartitionState) -> (Replica, FetchPosition) {
+    let mut follower = follower();
+    follower.start_anew(now(0, 10), 1);
+    assert!(follower.wants_to_withdraw());
+    follower.role_changed(now(1, 10), next);
+    let last = position(effects(&mut follower).pop().as_slice());
+    (follower, last)
+}
+
+#[test]
+fn a_follower_starts_anew_once_after_a_fetch_that_cannot_make_it_eligible() {
+    let (mut follower, probe) = wishing(&next_epoch(&[1, 3], &[]));
+    let mut leader = leader(&[1, 3]);
+    leader.role_changed(now(1, 10), &next_epoch(&[1, 3], &[]));
+    assert!(fetched(&mut leader, now(1, 10), FollowerFetch { position: probe, ..fetch(2, 0) }).unwrap().is_some());
+    leader.tick(now(2, 10));
+    assert_eq!(effects(&mut leader), []);
+    follower.fetch_answered(now(2, 10), &probe, epoch_ends_at(10));
+    assert_eq!(effects(&mut follower), [Effect::StartAnew { offset: 0, leader_epoch: 6 }]);
+    follower.start_anew(now(2, 10), 1);
+    follower.truncated(now(3, 0), 6);
+    assert_eq!(position(&effects(&mut follower)).offset, 0);
+    follower.role_changed(now(4, 10), &PartitionState { partition_epoch: 9, ..next_epoch(&[1, 2, 3], &[]) });
+    assert!(!follower.wants_to_withdraw());
+}
+
+#[test]
+fn a_follower_keeps_its_log_if_it_is_eligible_or_has_fetched_or_has_another_leader() {
+    let same_epoch = PartitionState { leader_epoch: 5, ..next_epoch(&[1, 3], &[]) };
+    let other_leader = PartitionState { leader: Some(3), ..next_epoch(&[1, 3], &[]) };
+    for next in [next_epoch(&[1, 2], &[]), next_epoch(&[1], &[2]), same_epoch, other_leader] {
+        assert_eq!(wishing(&next).1.offset, 10);
+    }
+}
+
+#[test]
+fn a_follower_does_not_start_anew_from_a_leader_that_is_silent_or_lacks_its_records() {
+    for answer in [FetchAnswer::Error(ErrorCode::RequestTimedOut), epoch_ends_at(2)] {
+        let (mut follower, probe) = wishing(&next_epoch(&[1], &[3]));
+        follower.fetch_answered(now(2, 10), &probe, answer);
+        assert!(matches!(effects(&mut follower)[..], [Effect::Fetch { .. }]));
+    }
+}
+
+#[test]
+fn a_leader_with_a_hole_tries_to_hand_over_once_in_ten_minutes() {
+    let mut leader = leader(&[1, 2]);
+    fetched(&mut leader, now(1, 10), fetch(2, 10)).unwrap();
+    let asks = [1, 20_000, 600_001].map(|at_ms| {
+        leader.hand_over(now(at_ms, 10));
+        leader.tick(now(at_ms, 10));
+        effects(&mut leader).iter().any(|effect| matches!(effect, Effect::MoveLeader(_)))
+    });
+    assert_eq!(asks, [true, false, true]);
+}
