@@ -20,7 +20,7 @@ PAGE = REPOSITORY / "docs" / "commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
 OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "status", "lag", "cache", "plan", "sql", "lake",
-       "install-tools", "completion"]
+       "scrub", "install-tools", "completion"]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
 OFFLINE = {("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}
@@ -224,11 +224,11 @@ EXITS = [
 # `tests/run seen` checks the JSON of `cache`. `transactions.py` checks the commands that need a broker with transactions.
 OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe", "describe-producers", "find-hanging")}
 # `tests/run security` reads the JSON of `acls` and `delegation-tokens`, which need an authorizer or a login.
-# `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance`.
+# `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance` and `scrub`.
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan` and `status`.
 ELSEWHERE = {"sql", "lag", "status", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check",
-             "local-cluster status", *OF_TRANSACTIONS}
+             "local-cluster status", "scrub", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
                     # `tests/run lag` checks the growth of topics, skips and reservations.

@@ -14,7 +14,7 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.replica_logs import check_equal_logs
 from tests.harness.suite import NIGHTLY, Suite
 from tests.replication.cluster import (
-    admin, consumer_groups, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing, replication, reports,
+    admin, consumer_groups, damage, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing, replication, reports,
     transactions, voters)
 
 KAFKA, TESTED = "apache-kafka", default_kind()
@@ -27,6 +27,7 @@ Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defa
 LAYOUTS = {
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
     "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
+    "damage": Layout(damage.SCENARIOS, SEPARATE, kinds=["yeoul"] * 4),
     "elections": Layout(elections.SCENARIOS, SEPARATE),
     "transactions": Layout(transactions.SCENARIOS, SEPARATE, transactions.PROPERTIES),
     "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),

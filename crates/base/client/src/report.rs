@@ -25,12 +25,14 @@ pub enum ReportKind {
     /// The query is a JSON list of the words that connect a command to the cluster. The report is a `StatusReport` of the crate
     /// `diagnostics`, as JSON. Its sample starts after the request.
     Status = 3,
+    /// `ScrubQuery` and `ScrubReport` of the crate `diagnostics`, as JSON. Each broker checks and reports only its own replicas.
+    Scrub = 4,
 }
 
 impl ReportKind {
     /// Returns `None` for a kind of a later version.
     pub fn from_code(code: i8) -> Option<ReportKind> {
-        [ReportKind::Lag, ReportKind::GroupNames, ReportKind::Cache, ReportKind::Status]
+        [ReportKind::Lag, ReportKind::GroupNames, ReportKind::Cache, ReportKind::Status, ReportKind::Scrub]
             .into_iter()
             .find(|kind| *kind as i8 == code)
     }

@@ -107,6 +107,29 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Start the brokers in the column `Elr` of this command. If no other replica takes over, stop the broker of the leader:",
         "다음 명령의 `Elr` 열에 있는 브로커를 시작하세요. 다른 복제본이 리더를 넘겨받지 않으면 리더 브로커를 중지하세요:",
     ),
+    ("Broker {id} has damaged messages", "{id}번 브로커에 손상된 메시지가 있습니다"),
+    (
+        "It cannot serve them until it has copied them from another replica.",
+        "다른 레플리카에서 복사해 올 때까지 이 메시지를 제공하지 못합니다.",
+    ),
+    ("This command shows the repair, and what it waits for:", "다음 명령으로 복구 상태와 대기 이유를 확인하세요."),
+    (
+        "Broker {id} has damaged messages that no replica can repair",
+        "{id}번 브로커에 어느 레플리카로도 복구할 수 없는 메시지가 있습니다",
+    ),
+    ("Consumers stop at these messages.", "컨슈머가 이 메시지에서 멈춥니다."),
+    (
+        "This command shows their offsets, and how to give them up:",
+        "다음 명령으로 해당 오프셋과 메시지를 포기하는 방법을 확인하세요.",
+    ),
+    (
+        "Broker {id} had damaged messages during the last day",
+        "최근 하루 사이에 {id}번 브로커에서 메시지가 손상된 적이 있습니다",
+    ),
+    (
+        "Check its disks and the kernel's log. This command looks for further damage:",
+        "디스크와 커널 로그를 확인하세요. 다음 명령은 다른 손상이 있는지 검사합니다.",
+    ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (
         "The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days.",

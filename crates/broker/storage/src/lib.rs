@@ -46,6 +46,10 @@
 //! The [`Cleaner`] compacts only inactive segments below the recovery point. It writes new segments next to the old ones, replaces the old
 //! ones by renaming, and removes their batches from the tail. A reader of an old segment keeps its open file.
 //!
+//! # Damage
+//! A [`Scan`] finds the [holes](Log::holes) of a segment, and reads then refuse them. A [`Repair`] collects the [offers](Log::offer) of other
+//! replicas, and replaces the segment as the cleaner does.
+//!
 //! # Threads
 //!
 //! | name | number in a directory | task |
@@ -99,8 +103,8 @@ pub use files::transaction_index::AbortedTransaction;
 pub use ids::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AppendInfo, Appended, LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, OffsetSpec, Position,
-    ReadLimit, ReadRequest, SliceData, TailBytes, TimestampOffset, Watch,
+    AppendInfo, Appended, Applied, LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, Offer,
+    OffsetSpec, Position, ReadLimit, ReadRequest, Repair, Scan, SliceData, TailBytes, TimestampOffset, Watch,
 };
 pub use log_dir::{
     ColdReads, DestageMode, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, overhead_bytes,

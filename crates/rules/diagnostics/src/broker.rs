@@ -71,17 +71,31 @@ pub enum Fault {
     LeaderUnreachable,
     /// A former leader has handed over because of its disk.
     LeaderUnfit,
+    /// A replica has damaged or missing records, and waits for their repair.
+    Damaged,
+    /// The same, and no other replica has them.
+    DamagedEverywhere,
+    /// A replica had such records during the last day.
+    WasDamaged,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 6] = [
+    pub(crate) const ALL: [Fault; 9] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
         Fault::LeaderLackedRecords,
         Fault::LeaderUnreachable,
         Fault::LeaderUnfit,
+        Fault::Damaged,
+        Fault::DamagedEverywhere,
+        Fault::WasDamaged,
     ];
+
+    /// Whether the replica cannot serve some of its offsets.
+    pub(crate) fn has_holes(self) -> bool {
+        matches!(self, Fault::Damaged | Fault::DamagedEverywhere)
+    }
 }
 
 /// The state of a broker.

@@ -241,7 +241,9 @@ impl Problem {
     /// Returns the urgency.
     pub fn severity(&self) -> Severity {
         match self {
-            Problem::FaultyReplicas { first, .. } if first.fault != Fault::KeepsRecords => Severity::Warning,
+            Problem::FaultyReplicas { first, .. } if first.fault != Fault::KeepsRecords && !first.fault.has_holes() => {
+                Severity::Warning
+            }
             Problem::BrokerDown { .. }
             | Problem::BrokersUnreachable { partitions: 0, .. }
             | Problem::ControllerDown { .. }

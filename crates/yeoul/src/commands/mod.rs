@@ -11,6 +11,7 @@ mod migrate;
 mod plan;
 mod rebalance;
 mod running_brokers;
+mod scrub;
 mod security;
 mod server;
 mod sql;
@@ -46,6 +47,8 @@ pub enum Command {
     Rebalance(rebalance::RebalanceArgs),
     /// Move a cluster from Apache Kafka to Yeoul, or back
     Migrate(migrate::MigrateArgs),
+    /// Check the stored records now, and repair damage from other replicas
+    Scrub(scrub::ScrubArgs),
     /// Show how far each group is behind, the cause, and the remedy
     Lag(lag::LagArgs),
     /// Wait until all nodes run and all replicas are in sync, so that you can stop a node
@@ -94,6 +97,7 @@ impl Command {
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
             Command::Status(args) => status::run(&args),
+            Command::Scrub(args) => scrub::run(&args),
             Command::Lag(args) => lag::run(&args),
             Command::Wait(args) => migrate::wait(&args),
             Command::Sql(args) => sql::run(&args),

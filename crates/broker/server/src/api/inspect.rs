@@ -24,6 +24,7 @@ use crate::monitoring::inspection::CLIENT_ID;
 use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
+use crate::partitions::scrub::offers;
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
 const THROTTLE_MAX: Duration = Duration::from_secs(5);
@@ -68,6 +69,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         }
         Kind::Reading => Ok(sampling::answer_reading(broker).await),
         kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
+        Kind::Offer => offers::answer(&broker.partitions.served, request.payload).await,
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }
 }

@@ -8,6 +8,7 @@ use authorizer::{Operation, ResourceType, checks};
 use bytes::Bytes;
 use client::{REPORT_CLIENT_ID, ReportKind, ReportRequest, ReportResponse};
 use diagnostics::advice::LagQuery;
+use diagnostics::{ScrubAction, ScrubQuery};
 use protocol::messages::api_versions_response::ApiVersion;
 use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
@@ -15,6 +16,8 @@ use super::Call;
 use crate::Broker;
 use crate::monitoring::{caches, group_names, sampling};
 use crate::network::{CloseReason, Started};
+use crate::node::long_work::run_blocking;
+use crate::partitions::Partitions;
 
 pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
 /// Holds a group id of 32,767 bytes with the escapes of JSON.
@@ -51,6 +54,7 @@ async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Re
     match ReportKind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
         ReportKind::Lag => lag(broker, call, &request.query).await,
         ReportKind::Status => status(broker, call, &request.query).await,
+        ReportKind::Scrub => scrub(broker, call, &request.query).await,
         ReportKind::GroupNames => {
             let group_id = str::from_utf8(&request.query).map_err(|_| ErrorCode::InvalidGroupId)?;
             let _turn = broker.api.reports.acquire().await;
@@ -77,6 +81,28 @@ async fn lag(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, E
             .ok_or(ErrorCode::InvalidRequest)?;
         serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
     })
+}
+
+async fn scrub(broker: &Broker, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {
+    let query: ScrubQuery = serde_json::from_slice(query).map_err(|_| ErrorCode::InvalidRequest)?;
+    let _turn = broker.api.reports.acquire().await;
+    let access = call.access(broker);
+    let is_change = query.action != ScrubAction::Describe;
+    access.check_cluster(if is_change {
+        checks::alter_replica_log_dirs::CLUSTER
+    } else {
+        checks::describe_log_dirs::CLUSTER
+    })?;
+    if query.action == ScrubAction::AcceptLoss {
+        let topic = query.topic.as_ref().ok_or(ErrorCode::InvalidRequest)?;
+        access.check(checks::delete_records::TOPIC, topic)?;
+    }
+    let selects = |topic: &str, partition| {
+        query.selects(topic, partition) && access.allows_operation(Operation::Describe, ResourceType::Topic, topic)
+    };
+    let Partitions { scrub, served, .. } = &broker.partitions;
+    let report = run_blocking(|| scrub.answer(&broker.node, served, query.action, selects));
+    serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
 }
 
 async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes, ErrorCode> {

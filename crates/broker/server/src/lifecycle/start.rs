@@ -236,6 +236,7 @@ impl Server {
         producer_memory::start(&broker.node, &broker.log_dirs);
         fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);
         replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
+        crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
         crate::coordinators::groups::start(&broker);
         crate::coordinators::groups::growth::start(&broker);
         transactions::start(&broker);

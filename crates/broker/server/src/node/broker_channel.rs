@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use host::threads::Mutex;
 use protocol::{ApiKey, ErrorCode, Request};
 use quorum::{Address, CommittedImage};
@@ -15,7 +16,7 @@ use tokio::time::timeout;
 use super::Node;
 use super::connection_pool::{ConnectionPool, Destination};
 use super::outgoing::Route;
-use crate::node::inspect::{BROKER_CLIENT_ID, Kind};
+use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
 
 /// The limit for the requests in flight, for each broker and API.
 const CONNECTIONS_MAX: usize = 64;
@@ -38,7 +39,7 @@ impl BrokerChannel {
         Arc::clone(self.pools.lock().entry((node_id, key)).or_insert_with(new))
     }
 
-    pub(crate) fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
+    fn inspection_pool(&self, node_id: i32, kind: Kind) -> Arc<ConnectionPool> {
         let new =
             || Arc::new(ConnectionPool::new(Route::InterBroker, INSPECTIONS_MAX).with_client_id(BROKER_CLIENT_ID));
         Arc::clone(self.inspection_pools.lock().entry((node_id, kind)).or_insert_with(new))
@@ -52,6 +53,25 @@ impl Node {
     /// `NETWORK_EXCEPTION` if there is no response. The request may still take effect.
     pub(crate) async fn ask_broker<R: Request>(&self, node_id: i32, request: &R) -> Result<R::Response, ErrorCode> {
         self.ask_through(&self.broker_channel.pool(node_id, R::API_KEY), node_id, request, TIMEOUT).await
+    }
+
+    /// Sends a payload once with Inspect, and returns the payload of the response.
+    ///
+    /// # Errors
+    /// The error code of the response, or `NETWORK_EXCEPTION` without one.
+    pub(crate) async fn inspect(
+        &self,
+        node_id: i32,
+        kind: Kind,
+        payload: Bytes,
+        time_limit: Duration,
+    ) -> Result<Bytes, ErrorCode> {
+        let incarnation_id =
+            self.quorum.image().image.cluster.broker(self.id).map(|own| own.incarnation_id).unwrap_or_default();
+        let request = InspectRequest { broker_id: self.id, incarnation_id, kind: kind as i8, payload };
+        let pool = self.broker_channel.inspection_pool(node_id, kind);
+        let response = self.ask_through(&pool, node_id, &request, time_limit).await?;
+        if response.error_code == 0 { Ok(response.payload) } else { Err(response.error_code.into()) }
     }
 
     /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit.

@@ -1,4 +1,4 @@
-//! Inspect: the request with which a broker's console reaches another broker. It is not part of Kafka's protocol.
+//! Inspect: the request with which a broker's console or a repair reaches another broker. It is not part of Kafka's protocol.
 //!
 //! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients therefore never see
 //! it, and Apache Kafka never receives it. `api::inspect` has the checks of the receiver.
@@ -24,11 +24,13 @@ pub(crate) enum Kind {
     Lookups = 3,
     /// A list of [`diagnostics::Position`], and a list of optional [`diagnostics::HotKey`].
     HotKeys = 4,
+    /// An offset of a partition, and the records there for the repair of a replica (`partitions::scrub::offers`).
+    Offer = 5,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
-        [Kind::Request, Kind::Changes, Kind::Reading, Kind::Lookups, Kind::HotKeys]
+        [Kind::Request, Kind::Changes, Kind::Reading, Kind::Lookups, Kind::HotKeys, Kind::Offer]
             .into_iter()
             .find(|kind| *kind as i8 == code)
     }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `served` | the table in which requests find a partition and its log |
 //! | `replication` | leaders and followers of partitions with several replicas |
+//! | `scrub` | finds damaged records, and repairs them from other replicas |
 //! | `moves` | moves replicas between log directories |
 //! | `fetch_sessions` | remembers what each client fetches |
 //! | `small_parts` | copies small records out of a received frame |
@@ -11,6 +12,7 @@
 pub(crate) mod fetch_sessions;
 pub(crate) mod moves;
 pub(crate) mod replication;
+pub(crate) mod scrub;
 pub(crate) mod small_parts;
 
 mod served;
@@ -20,6 +22,7 @@ use std::sync::Arc;
 use fetch_sessions::FetchSessions;
 use moves::Moves;
 use replication::Replicas;
+use scrub::Scrub;
 pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions};
 
 use crate::node::Node;
@@ -29,16 +32,23 @@ use crate::security::client_state::ClientState;
 pub(crate) struct Partitions {
     pub(crate) served: Arc<ServedPartitions>,
     pub(crate) replicas: Arc<Replicas>,
+    pub(crate) scrub: Arc<Scrub>,
     pub(crate) moves: Arc<Moves>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
 }
 
 impl Partitions {
+    /// Returns the faults of this broker's replicas and of their followers. Never waits for a disk.
+    pub(crate) fn faults(&self) -> Vec<diagnostics::ReplicaFault> {
+        [self.replicas.faults.all(), self.scrub.faults()].concat()
+    }
+
     pub(crate) fn new(node: &Node, client_state: &ClientState) -> Partitions {
         let sessions_max = node.config().limits.fetch_sessions_max;
         Partitions {
             served: Arc::default(),
             replicas: Replicas::new(node.id, Arc::clone(&node.host.clock)),
+            scrub: Arc::default(),
             moves: Arc::default(),
             fetch_sessions: Arc::new(FetchSessions::new(sessions_max, Arc::clone(&client_state.fetch_sessions))),
         }

@@ -103,6 +103,7 @@ impl Cleaning<'_> {
             match self.run_without(&skipped) {
                 Err(CleanError::Unreadable { segment, offset, source }) if skipped.insert(segment) => {
                     UnreadableBatches::add(&mut unreadable, offset, &source);
+                    self.log.suspect(segment);
                 }
                 Err(error @ CleanError::IncompleteIndex(_)) => {
                     self.log.distrust_indexes()?;
@@ -117,6 +118,11 @@ impl Cleaning<'_> {
 
     /// Stores the offsets that a start needs after this cleaning, and proves the producer state and the transaction indexes.
     fn prepare(&self) -> Result<(), CleanError> {
+        // A repair has lowered the cleaned offset since the dirty part was determined.
+        let cleaned_end = self.dir.cleaned_offset(self.log).unwrap_or(i64::MAX).max(self.log.log_start_offset());
+        if cleaned_end < self.dirty_part.first_dirty_offset {
+            return Err(CleanError::Canceled);
+        }
         // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
@@ -241,7 +247,11 @@ impl Cleaning<'_> {
                 filter.pass_unreadable();
             }
             for group in self.groups(segments)? {
+                let (base_offset, unreadable) = (segments[group.start].0.base_offset(), rewritten.unreadable.clone());
                 self.rewrite_group(&segments[group], &mut filter, reader, &mut rewritten)?;
+                if rewritten.unreadable != unreadable {
+                    self.log.suspect(base_offset);
+                }
             }
         }
         Ok(rewritten)

@@ -17,7 +17,7 @@ use crate::segment::{PartitionDir, Segment};
 const WRITE_BYTES: usize = 1024 * 1024;
 
 /// A new segment with `.cleaned` files.
-pub(super) struct Output {
+pub(crate) struct Output {
     segment: Segment,
     file: Arc<dyn File>,
     buffer: AlignedBuffer,
@@ -29,7 +29,7 @@ pub(super) struct Output {
 
 impl Output {
     /// Creates the files.
-    pub(super) fn create(
+    pub(crate) fn create(
         partition_dir: &Arc<PartitionDir>,
         base_offset: i64,
         index_interval_bytes: u32,
@@ -44,7 +44,7 @@ impl Output {
     }
 
     /// Appends a batch.
-    pub(super) fn push(&mut self, header: &BatchHeader, mut batch: &[u8], pace: Pace<'_>) -> Result<(), CleanError> {
+    pub(crate) fn push(&mut self, header: &BatchHeader, mut batch: &[u8], pace: Pace<'_>) -> Result<(), CleanError> {
         let position = self.segment.append(header, self.index_interval_bytes);
         if position + batch.len() as u64 > i32::MAX as u64 {
             // Batches can grow when they are compressed again or converted from an old format.
@@ -64,19 +64,19 @@ impl Output {
     }
 
     /// Adds an aborted transaction, whose marker was appended.
-    pub(super) fn push_aborted(&mut self, entry: AbortedTransaction) {
+    pub(crate) fn push_aborted(&mut self, entry: AbortedTransaction) {
         self.segment.append_aborted(entry);
     }
 
     /// Writes the rest of the buffer, and flushes the log file. The indexes are still in memory.
-    pub(super) fn finish(&mut self) -> Result<(), CleanError> {
+    pub(crate) fn finish(&mut self) -> Result<(), CleanError> {
         self.write()?;
         let ended = self.file.set_len(self.segment.size()).and_then(|()| self.file.sync_data());
         ended.map_err(|source| self.error(source))
     }
 
     /// Returns the segment.
-    pub(super) fn into_segment(self) -> Segment {
+    pub(crate) fn into_segment(self) -> Segment {
         self.segment
     }
 

@@ -98,7 +98,7 @@ impl Cleaner {
     /// retries the log later, unless another attempt would fail too. Blocks on disk I/O.
     pub fn clean_filthiest(&self) -> Option<Cleaned> {
         let chosen = self.choose()?;
-        let result = self.clean(&chosen);
+        let result = chosen.log.rewriting(|| self.clean(&chosen));
         self.state.lock().in_progress.remove(chosen.log.id());
         match result {
             Ok(cleaned) => {

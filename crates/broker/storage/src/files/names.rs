@@ -30,6 +30,8 @@ pub const SWAP: &str = ".swap";
 pub const TEMPORARY: &str = ".tmp";
 /// Additional suffix of a file that will be removed.
 pub const DELETED: &str = ".deleted";
+/// Suffix of an empty file: a check has found damage in the segment, so the next start checks it again. Apache Kafka ignores it.
+pub const DAMAGED: &str = ".damaged";
 /// Suffix of a file with batches that recovery could not keep in the log. Apache Kafka ignores it.
 pub const SAVED: &str = ".log.saved";
 

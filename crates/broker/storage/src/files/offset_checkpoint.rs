@@ -14,7 +14,7 @@ use crate::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Recovery points, exclusive.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
-/// Log start offsets that are not the start of a segment.
+/// Log start offsets. Apache Kafka stores only those that are not the start of a segment.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 /// High watermarks, exclusive.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";

@@ -163,7 +163,7 @@ impl Log {
         Ok(found)
     }
 
-    /// Returns `None` if one of the necessary indexes has no proof.
+    /// Returns `None` if one of the necessary indexes has no proof, or is missing with its segment.
     fn find_in_indexes(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
         let begins_later = |producer: &ProducerEntry| producer.current_txn_first_offset >= to;
         let mut found = Vec::new();
@@ -179,6 +179,9 @@ impl Log {
             if collect_aborted(&entries, from, to, &mut found) {
                 break;
             }
+            if self.check_continues(&segment).is_err() {
+                return Ok(None);
+            }
         }
         Ok(Some(found))
     }
@@ -193,8 +196,9 @@ impl Log {
             }
             segment.borrow_file(|| {
                 let first = if segment.base_offset() < from { segment.locate(from, segment.size())? } else { None };
-                segment.scan_markers(&mut scan, first.map_or(0, |first| first.position), &is_done).map(drop)
-            })
+                segment.scan_markers(&mut scan, first.map_or(0, |first| first.position), &is_done)
+            })?;
+            if is_done(&scan) { Ok(()) } else { self.check_continues(segment) }
         });
         let damage = match scanned {
             Err(damage @ SegmentError::Corrupt { .. }) => Some(damage.into()),

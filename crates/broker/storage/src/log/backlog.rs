@@ -21,6 +21,8 @@ pub(super) struct Backlog {
     pub(super) proof: Queued,
     /// The same for the last stable offset.
     pub(super) urgent_proof: Queued,
+    /// The cleaner or a repair is writing new segments.
+    pub(super) rewrite: Queued,
 }
 
 impl Backlog {

@@ -8,6 +8,7 @@ use protocol::Uuid;
 use protocol::records::Batches;
 
 use super::Log;
+use super::destage::DestageState;
 use crate::StorageError;
 use crate::cleaner::{CleanError, InactiveSegment, LogFacts, deleted_files, replace_files};
 use crate::producers::LastRecord;
@@ -142,22 +143,40 @@ impl Log {
         let mut state = self.destage.lock();
         self.check_not_truncated(truncation_count)?;
         let position = self.position_of(originals).filter(|_| self.is_cleanable()).ok_or(CleanError::Canceled)?;
+        let sealed = Segment::sealed(self.partition_dir.clone(), cleaned.base_offset(), cleaned.size(), end_offset);
+        self.swap_in(&mut state, position, cleaned, sealed)
+    }
+
+    /// Runs work that writes `.cleaned` files, unless other such work is running.
+    pub(crate) fn rewriting<T>(&self, work: impl FnOnce() -> Result<T, CleanError>) -> Result<T, CleanError> {
+        let result = self.backlog.rewrite.enter().then(work).ok_or(CleanError::Canceled)?;
+        self.backlog.rewrite.set(false);
+        result
+    }
+
+    /// Replaces the segments at some positions of the list, which can be none, with the files of `cleaned`. Readers then use `sealed`.
+    pub(super) fn swap_in(
+        &self,
+        state: &mut DestageState,
+        position: std::ops::Range<usize>,
+        cleaned: &Segment,
+        sealed: Segment,
+    ) -> Result<(), CleanError> {
+        let (originals, end_offset) = (self.segments.read()[position.clone()].to_vec(), sealed.next_offset());
         cleaned.seal()?;
-        replace_files(&self.partition_dir, originals, cleaned).map_err(CleanError::Replace)?;
-        let (base_offset, size) = (cleaned.base_offset(), cleaned.size());
-        let sealed = Segment::sealed(self.partition_dir.clone(), base_offset, size, end_offset);
+        replace_files(&self.partition_dir, &originals, cleaned).map_err(CleanError::Replace)?;
         self.segments.write().splice(position, [Arc::new(sealed)]);
         self.segments.count_replacement();
         // After a crash, some of the segments can still be marked as not flushed.
         let is_original = |segment: &Arc<Segment>| originals.iter().any(|known| Arc::ptr_eq(known, segment));
         state.unsynced.retain(|segment| !is_original(segment));
-        for original in &originals[1..] {
+        for original in originals.iter().skip(1) {
             self.remove_snapshot(original.base_offset());
         }
         // The tail still contains the original batches.
         self.evict_below(end_offset);
         let delay_ms = u64::try_from(self.config.load().file_delete_delay_ms).unwrap_or(0);
-        self.context.remove_after(deleted_files(originals), Duration::from_millis(delay_ms));
+        self.context.remove_after(deleted_files(&originals), Duration::from_millis(delay_ms));
         Ok(())
     }
 
@@ -192,7 +211,7 @@ impl Log {
     }
 
     /// Returns the positions of these segments in the list, or `None` if the list has changed.
-    fn position_of(&self, originals: &[Arc<Segment>]) -> Option<std::ops::Range<usize>> {
+    pub(super) fn position_of(&self, originals: &[Arc<Segment>]) -> Option<std::ops::Range<usize>> {
         let segments = self.segments.read();
         let first = originals.first()?;
         let first = segments.iter().position(|known| Arc::ptr_eq(known, first))?;

@@ -78,7 +78,7 @@ impl Log {
             self.truncate_diverged(copy)?;
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
-            let read = self.read_run(offset, limit);
+            let read = self.read_whole_run(offset, limit);
             let records = read.inspect_err(|error| self.handle_disk_error(error))?;
             if self.truncation_count() != truncation_count {
                 // These records can follow others than the copy has.

@@ -15,15 +15,18 @@ mod epoch_check;
 mod fetched;
 mod flush;
 mod gaps;
+mod holes;
 mod late_retry;
 mod leadership;
 mod lookup;
 mod offsets;
 mod open;
+mod patch;
 mod position;
 mod producer_files;
 mod read;
 mod rebuild;
+mod repair;
 mod replay;
 mod request;
 mod restart;
@@ -55,9 +58,12 @@ pub use config::LogConfig;
 use counts::Counts;
 pub use counts::{LogCounts, TailBytes};
 pub(crate) use destage::SegmentWriter;
+pub use holes::Scan;
 pub use leadership::LeadershipError;
 pub(crate) use open::{LogFiles, LogRecovery};
+pub use patch::Offer;
 pub use position::Position;
+pub use repair::{Applied, Repair};
 pub(crate) use replay::{Conflict, Replay};
 pub use request::{AppendInfo, Appended, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
 pub(crate) use retention::RetentionPlan;
@@ -367,14 +373,6 @@ impl Log {
     /// Returns whether the log was deleted. Deletion also calls the watchers of the high watermark.
     pub fn is_deleted(&self) -> bool {
         self.status.is_deleted()
-    }
-
-    /// Returns whether the names of the segments do not show the log start offset: it is after the start of the first segment, or the first
-    /// segment may not be on disk yet.
-    pub(crate) fn has_hidden_start(&self) -> bool {
-        let (start, recovery_point) = (self.log_start_offset(), self.recovery_point());
-        let first = self.segments.read().first().map(|segment| segment.base_offset());
-        start > first.filter(|first| *first < recovery_point).unwrap_or(0)
     }
 
     /// Marks the log as clean, just before a checkpoint.

@@ -43,6 +43,8 @@ pub(crate) struct LogFiles {
     /// The file with the recovery points was damaged or removed.
     pub(crate) has_lost_recovery_point: bool,
     pub(crate) log_start: i64,
+    /// A checkpoint has stored `log_start`. If the first segment starts later, the segments before it are missing.
+    pub(crate) knows_log_start: bool,
     /// The broker shut down cleanly.
     pub(crate) clean: bool,
     pub(crate) replay: Replay,
@@ -287,8 +289,8 @@ impl Opener<'_> {
             tracing::error!(
                 path = %segment.path(names::LOG).display(),
                 damaged_batches = recovery.damaged_batches,
-                "the disk damaged records that were already flushed. The broker keeps them: consumers fail at these offsets until \
-                 retention or kafka-delete-records removes the records"
+                "the disk damaged records that were already flushed. The broker keeps them, and consumers fail at these offsets. \
+                 `yeoul scrub` repairs them from another replica"
             );
         }
         if loaded.producers.unproven_below > 0 {
@@ -402,7 +404,8 @@ impl Log {
         let (snapshots, stored_recovery_point) = (files.snapshots(), files.recovery_point);
         // A checkpoint limits the log start offset to the recovery point, so a lost recovery point must not start below it.
         let flushed_min = if files.has_lost_recovery_point { files_start } else { 0 };
-        let points = (files.recovery_point.max(flushed_min), files_start);
+        let first = loaded.segments.first().filter(|_| !files.knows_log_start).map_or(0, |first| first.base_offset());
+        let points = (files.recovery_point.max(flushed_min), files_start.max(first));
         let producers_end = loaded.producers_end;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
         log.destage.lock().unflushed_ends = unflushed_ends(&files.entries).collect();
@@ -429,6 +432,7 @@ impl Log {
         if !files.clean && (!log.is_flushed() || log.log_start_offset() > files_start) {
             log.mark_dirty();
         }
+        log.suspect_marked(&files.entries);
         // A broker can have more partitions than file descriptors.
         log.segments.read().iter().for_each(|segment| segment.release_file());
         Ok((log, recovery))
@@ -442,8 +446,6 @@ impl Log {
         loaded: Loaded,
         (recovery_point, log_start): (i64, i64),
     ) -> Arc<Log> {
-        let first = loaded.segments.first().map_or(log_start, |segment| segment.base_offset());
-        let log_start = log_start.max(first);
         let end = loaded.segments.last().map_or(log_start, |segment| segment.next_offset()).max(log_start);
         let jitter_seed = context.host.random.next_u64();
         let active = match loaded.segments.last() {

@@ -20,7 +20,8 @@ impl Log {
     /// - `OffsetOutOfRange`: the offset is above the log end offset, or below the log start offset when the read ends. An offset between
     ///   the limit and the log end offset is no error: the slice is empty.
     /// - `Deleted`: the log was deleted before or during the read.
-    /// - `Storage`: a segment is unreadable, or the header of the first batch is damaged. A failed disk takes the log directory offline.
+    /// - `Storage`: a segment is unreadable, the header of the first batch is damaged, or the offset is in a [hole](Log::holes). A failed
+    ///   disk takes the log directory offline.
     pub fn read(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
         self.checked_read(|| self.read_slice(request))
     }
@@ -51,8 +52,9 @@ impl Log {
             ReadLimit::LastStable => last_stable_offset,
         };
         let wants_records = request.max_bytes > 0 || request.min_one_batch;
-        let data =
-            if offset < limit && wants_records { self.read_below(&request, limit) } else { Ok(SliceData::Empty) };
+        let read =
+            || self.check_whole(offset).map_err(StorageError::from).and_then(|()| self.read_below(&request, limit));
+        let data = if offset < limit && wants_records { read() } else { Ok(SliceData::Empty) };
         // The segment may have been deleted during the read. Then the result can be empty or from a later segment.
         let log_start_offset = self.log_start_offset();
         if offset < log_start_offset {
@@ -115,9 +117,10 @@ impl Log {
     fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<Option<SliceData>, StorageError> {
         let mut segment = self.segment_holding(request.offset);
         while let Some(current) = segment {
-            let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit)?;
-            if let Some(range) = range {
+            let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit);
+            if let Some(range) = range.inspect_err(|_| self.context.suspects.add(self, &current))? {
                 let SegmentRange { position, len, end_offset, .. } = range;
+                self.context.suspects.note_read(self, &current, position..position + len as u64);
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
                 return Ok(Some(SliceData::File { file, position, len, end_offset, cold_reads }));
             }
@@ -130,7 +133,7 @@ impl Log {
     }
 
     /// Returns the segment that contains an offset.
-    pub(super) fn segment_holding(&self, offset: i64) -> Option<Arc<Segment>> {
+    pub(crate) fn segment_holding(&self, offset: i64) -> Option<Arc<Segment>> {
         let segments = self.segments.read();
         segments.get(index_holding(&segments, offset)).cloned()
     }
@@ -167,6 +170,12 @@ impl Log {
             }
         }
         Ok(end_offset)
+    }
+
+    /// Like [`read_run`](Log::read_run) for a copy of the log, which must not skip a hole.
+    pub(super) fn read_whole_run(&self, offset: i64, limit: i64) -> Result<Option<Bytes>, StorageError> {
+        self.check_whole(offset)?;
+        self.read_run(offset, limit)
     }
 
     /// Returns whole batches from an offset on, copied if they are in a file. Returns `None` if there are none below `limit`.

@@ -98,7 +98,7 @@ impl Log {
         tracing::error!(
             log = %self.id, %error,
             "the broker cannot rebuild a transaction index, because a damaged batch may be a marker. read_committed consumers fail at the \
-             transactions that are open there, until retention or kafka-delete-records removes the batch"
+             transactions that are open there, until the batch is repaired. Run `yeoul scrub`"
         );
         Ok(true)
     }
@@ -139,6 +139,7 @@ impl Log {
         let Some((mut segment, open)) = self.scan_start(*offsets.start()) else { return Ok(None) };
         let mut scan = MarkerScan::after(&open);
         loop {
+            self.check_continues(&segment)?;
             let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, segment_cuts, pace));
             let Some(_state) = scanned? else { return Ok(None) };
             if segment.aborted()?.is_none() {

@@ -116,7 +116,7 @@ impl Log {
 
     /// Creates an empty segment at the end of the log. Returns whether the last segment starts there now. The segment and the producer
     /// snapshot are on disk when this returns.
-    fn begin_empty_segment(&self, end: i64) -> Result<bool, StorageError> {
+    pub(super) fn begin_empty_segment(&self, end: i64) -> Result<bool, StorageError> {
         if !self.roll_at(end) {
             return Ok(false);
         }

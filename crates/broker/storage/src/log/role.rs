@@ -14,6 +14,8 @@ impl Log {
     /// # Errors
     /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed. The log keeps its role.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
+        // No other replica can restore missing first segments.
+        self.missing_start().inspect(|hole| self.raise_start(hole.offsets.end));
         self.lead(leader_epoch, false)
     }
 

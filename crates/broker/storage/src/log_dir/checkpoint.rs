@@ -88,7 +88,7 @@ impl Context {
         self.store_offsets(offset_checkpoint::RECOVERY_POINT, Log::recovery_point, |_| true)?;
         // Limit the start to the recovery point: the journal still holds a newer log start offset.
         let start = |log: &Log| log.log_start_offset().min(log.recovery_point());
-        self.store_offsets(offset_checkpoint::LOG_START, start, Log::has_hidden_start)
+        self.store_offsets(offset_checkpoint::LOG_START, start, |_| true)
     }
 
     pub(super) fn store_offsets(

@@ -6,7 +6,7 @@ use super::open::Offsets;
 use super::{Context, LogDir};
 use crate::cleaner::CleanError;
 use crate::files::{offset_checkpoint, remove_if_there};
-use crate::log::{Log, Truncation};
+use crate::log::Log;
 use crate::{StorageError, TopicIdPartition, TopicPartition};
 
 /// The end of the cleaned part of each log, exclusive.
@@ -51,13 +51,16 @@ impl Context {
         self.cleaned_offsets.lock().get(log.id()).copied()
     }
 
-    /// Marks the offsets of truncated records as dirty. Otherwise the cleaner could remove a new tombstone, but keep older values of its key.
-    pub(super) fn lower_cleaned_offsets(&self, truncations: &[Truncation]) -> Result<(), StorageError> {
+    /// Marks truncated or repaired offsets as dirty. Otherwise the cleaner could remove a tombstone, but keep older values of its key.
+    pub(crate) fn lower_cleaned_offsets<'a>(
+        &self,
+        limits: impl IntoIterator<Item = (&'a TopicIdPartition, i64)>,
+    ) -> Result<(), StorageError> {
         let mut offsets = self.cleaned_offsets.lock();
         let mut lowered = offsets.clone();
-        for truncation in truncations {
-            if let Some(offset) = lowered.get_mut(truncation.log_id()) {
-                *offset = truncation.kept_end().min(*offset);
+        for (id, limit) in limits {
+            if let Some(offset) = lowered.get_mut(id) {
+                *offset = limit.min(*offset);
             }
         }
         if lowered != *offsets {

@@ -22,6 +22,7 @@ impl LogDir {
     pub fn close(&self) -> Result<(), StorageError> {
         let logs = self.context.all_logs();
         logs.iter().for_each(|log| log.close());
+        drop(self.context.repairing.lock());
         if self.failure().is_none() && self.refusal().is_some() {
             // The disk was full. It can have free space now that the destage thread does not know about yet.
             let _ = self.checkpoint();

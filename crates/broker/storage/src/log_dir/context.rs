@@ -17,6 +17,7 @@ use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::Reserve;
 use super::segment_writers::{LargeWrites, SegmentWriters};
+use super::suspects::Suspects;
 use super::unopened::UnopenedLog;
 use super::work::Work;
 use super::{ColdReads, LogDirOptions, SpaceLimits};
@@ -45,6 +46,9 @@ pub(crate) struct Context {
     pub(crate) removals: Removals,
     pub(crate) rebuilds: Rebuilds,
     pub(super) cut_records: Mutex<Vec<CutRecords>>,
+    pub(crate) suspects: Suspects,
+    /// Held while a repair changes files, so that a shutdown can wait for it.
+    pub(crate) repairing: Mutex<()>,
     pub(crate) logs: RwLock<HashMap<TopicPartition, Arc<Log>>>,
     /// Incomplete copies of logs from other log directories.
     pub(crate) futures: RwLock<HashMap<TopicPartition, Arc<Log>>>,

@@ -4,7 +4,6 @@
 //! ever. It contains the partition number, and the last time at which the replica was not in sync, in milliseconds since 1970.
 //! The word `replaced` follows if the replica has copied the records again.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use protocol::Uuid;
@@ -86,9 +85,7 @@ impl LogDir {
         let size = segment.size();
         // A damaged header hides the position, so the copy starts at the beginning.
         let start = segment.locate(offset, size).map_or(0, |located| located.map_or(size, |batch| batch.position));
-        if 2 * (size - start) > self.space()?.usable_bytes {
-            return Err(StorageError::io(target, io::ErrorKind::StorageFull.into()));
-        }
+        self.check_room_for_copy(target, size - start)?;
         if start < size {
             segment.copy_to(target, start..size)?;
         }

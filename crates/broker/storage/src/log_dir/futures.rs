@@ -127,6 +127,7 @@ impl LogDir {
             recovery_point,
             has_lost_recovery_point: false,
             log_start,
+            knows_log_start: false,
             clean: true,
             replay,
         };

@@ -30,6 +30,7 @@ mod retention;
 mod saved;
 mod segment_writers;
 mod space_limits;
+mod suspects;
 mod truncate;
 mod unopened;
 mod usage;

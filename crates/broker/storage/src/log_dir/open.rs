@@ -291,6 +291,8 @@ impl LogDir {
             // A new copy can start above 0, and a crash can separate its recovery point from its log start offset.
             recovery_point = recovery_point.min(log_start);
         }
+        // Only another replica can restore missing segments.
+        let is_served = dir.ends_with(name) && topic_id != Uuid::METADATA_TOPIC_ID;
         let is_outdated = opening.cleaned_offsets.get(&partition).is_some_and(|cleaned| *cleaned > recovery_point);
         let files = LogFiles {
             id: TopicIdPartition::new(partition.topic.clone(), topic_id, number),
@@ -299,6 +301,7 @@ impl LogDir {
             recovery_point,
             has_lost_recovery_point: opening.has_lost_recovery_points || is_outdated,
             log_start,
+            knows_log_start: opening.log_starts.contains_key(&partition) && is_served,
             clean: opening.clean,
             replay,
         };
@@ -369,8 +372,17 @@ impl LogDir {
             report.recreated_logs += 1;
             let entries = Vec::new();
             let (recovery_point, log_start, clean) = (0, 0, false);
-            let files =
-                LogFiles { id, dir, entries, recovery_point, has_lost_recovery_point: false, log_start, clean, replay };
+            let files = LogFiles {
+                id,
+                dir,
+                entries,
+                recovery_point,
+                has_lost_recovery_point: false,
+                log_start,
+                knows_log_start: false,
+                clean,
+                replay,
+            };
             self.add_log(files, &self.context.logs, report)?;
         }
         Ok(())
@@ -530,6 +542,8 @@ fn make_context(
         removals: Removals::default(),
         rebuilds: Rebuilds::default(),
         cut_records: Mutex::default(),
+        suspects: Default::default(),
+        repairing: Mutex::new(()),
         space_limits,
         reserve,
         options,

@@ -56,9 +56,15 @@ impl LogDir {
         Ok(stray)
     }
 
+    /// Fails with a full disk if a new file of this size would take more than half of the free space.
+    pub(crate) fn check_room_for_copy(&self, path: &Path, size_bytes: u64) -> Result<(), StorageError> {
+        let has_room = 2 * size_bytes <= self.space()?.usable_bytes;
+        has_room.then_some(()).ok_or_else(|| StorageError::io(path, std::io::ErrorKind::StorageFull.into()))
+    }
+
     /// Creates a stray directory with the topic id of a log, which Apache Kafka expects, and with the files that `fill` stores in it. A start
     /// removes an incomplete directory.
-    pub(super) fn create_stray(
+    pub(crate) fn create_stray(
         &self,
         log: &Log,
         fill: impl FnOnce(&Path) -> Result<(), StorageError>,

@@ -49,7 +49,7 @@ impl Context {
         if truncations.is_empty() {
             return Ok(());
         }
-        self.lower_cleaned_offsets(&truncations)?;
+        self.lower_cleaned_offsets(truncations.iter().map(|it| (it.log_id(), it.kept_end())))?;
         let last = self.journal.submit_all(truncations.iter().flat_map(Truncation::entries))?;
         // Wait without a lock of the logs: the journal may be waiting for a checkpoint, which needs them.
         self.journal.wait_durable(last)?;

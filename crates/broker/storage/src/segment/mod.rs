@@ -8,6 +8,7 @@
 
 mod aborted;
 mod file_state;
+mod holes;
 mod index;
 mod markers;
 mod neighbors;
@@ -33,6 +34,7 @@ use thiserror::Error;
 
 pub(crate) use aborted::Trust;
 pub(crate) use file_state::FileState;
+pub(crate) use holes::{Findings, Hole, HoleScan};
 pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::check_within;
 pub use read::{FoundTimestamp, Located, SegmentRange};
@@ -182,6 +184,7 @@ struct State {
     /// End of the last eviction from the page cache.
     evicted_bytes: u64,
     unchecked: Unchecked,
+    findings: Option<Arc<Findings>>,
 }
 
 impl State {
@@ -201,6 +204,7 @@ impl State {
             log_file: None,
             evicted_bytes: 0,
             unchecked: Unchecked::below(size),
+            findings: None,
         }
     }
 

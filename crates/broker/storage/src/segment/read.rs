@@ -99,7 +99,12 @@ impl Segment {
     }
 
     fn scan_for(&self, start: Option<OffsetEntry>, end: u64, offset: i64) -> Result<Option<Located>, SegmentError> {
-        let mut batches = Ordered::at_entry(self, start, end)?;
+        let [hole, _] = self.holes_around(offset);
+        let mut batches =
+            match hole.filter(|hole| start.is_none_or(|entry| u64::from(entry.position) < hole.positions.end)) {
+                Some(hole) => Ordered::at_batch(self, hole.positions.end.min(end), hole.offsets.end, end)?,
+                None => Ordered::at_entry(self, start, end)?,
+            };
         while let Some((position, header)) = batches.next()? {
             if header.last_offset() >= offset {
                 return Ok(Some(Located { position, header }));
@@ -125,7 +130,8 @@ impl Segment {
     ) -> Result<Option<SegmentRange>, SegmentError> {
         let truncations = self.resume.truncations();
         // Read both only once, because an append or a truncation can change them during the read.
-        let (size, next_offset) = self.extent();
+        let [_, hole] = self.holes_around(offset);
+        let (size, next_offset) = hole.map_or_else(|| self.extent(), |hole| (hole.positions.start, hole.offsets.start));
         let Some((position, base_offset)) = self.begin(offset, size)?.filter(|(_, first)| *first < limit) else {
             return Ok(None);
         };

@@ -306,6 +306,7 @@ impl Segment {
     fn truncate_log(&self, len: u64) -> Result<(), SegmentError> {
         let file = self.log_file()?;
         self.resume.forget();
+        self.state.write().findings = None;
         let cut = file.set_len(len).and_then(|()| self.partition_dir.sync(&*file));
         cut.map_err(|source| self.io_error(names::LOG, source))
     }

@@ -26,6 +26,7 @@ mod log_dir_simulation;
 mod old_formats;
 mod other_writer;
 mod power_loss;
+mod repairs;
 mod retention;
 mod retention_damage;
 mod segment_model;

@@ -168,7 +168,16 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
         ))
     };
     let check_machine = say!("Check the disks and the network of broker {id}.", id = id());
+    let findings = Command::new("scrub", connection).flag("--status");
     match first.fault {
+        Fault::Damaged => about(say!("Broker {id} has damaged messages", id = id()))
+            .because(say!("It cannot serve them until it has copied them from another replica."))
+            .then(say!("This command shows the repair, and what it waits for:").run(findings)),
+        Fault::DamagedEverywhere => about(say!("Broker {id} has damaged messages that no replica can repair", id = id()))
+            .because(say!("Consumers stop at these messages."))
+            .then(say!("This command shows their offsets, and how to give them up:").run(findings)),
+        Fault::WasDamaged => about(say!("Broker {id} had damaged messages during the last day", id = id()))
+            .then(say!("Check its disks and the kernel's log. This command looks for further damage:").run(Command::new("scrub", connection))),
         Fault::KeepsRecords => about(say!("Broker {id} has committed messages that their leader lacks", id = id()))
             .because(say!("It keeps them, and stays out of sync until a complete replica leads. After 10 minutes, it may truncate and save them."))
             .then(say!("Start the brokers in the column `Elr` of this command. If no other replica takes over, stop the broker of the leader:").run(

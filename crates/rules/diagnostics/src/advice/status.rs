@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{ReportedStep, printable};
 use crate::problem::is_absent;
-use crate::{Broker, BrokerState, Condition, DiskState, Problem, Quorum, Sample, Severity};
+use crate::{Broker, BrokerState, Condition, DiskState, Fault, Problem, Quorum, Sample, Severity};
 
 const PROBLEMS_MAX: usize = 100;
 
@@ -15,7 +15,7 @@ const PROBLEMS_MAX: usize = 100;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusReport {
-    /// Whether each partition has a leader that accepts messages with acks=all.
+    /// Whether each partition has a leader that accepts messages with acks=all, and no damage stops its consumers for good.
     pub clients_work: bool,
     /// Whether all nodes run and all replicas are in sync, also those of hidden topics. `None` without `Describe` on the cluster.
     pub can_stop_node: Option<bool>,
@@ -105,7 +105,9 @@ impl Sample {
             }
         };
         Some(StatusReport {
-            clients_work: self.totals.health.failing() == 0 && !self.brokers.iter().any(leads_without_disk),
+            clients_work: self.totals.health.failing() == 0
+                && !self.brokers.iter().any(stops_consumers)
+                && !self.brokers.iter().any(leads_without_disk),
             can_stop_node: None,
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
@@ -121,7 +123,9 @@ impl Sample {
         let (quorum, health) = (&self.contact.quorum, self.totals.health);
         let works = |broker: &Broker| {
             let Condition { has_hanging_disk, is_isolated, is_blank_controller, .. } = broker.condition;
-            !(is_absent(self, broker.id) || has_hanging_disk || is_isolated || is_blank_controller)
+            // The stopped node could have the only copy of the damaged records.
+            let awaits_repair = broker.condition.faults.iter().any(|replica| replica.fault == Fault::Damaged);
+            !(is_absent(self, broker.id) || awaits_repair || has_hanging_disk || is_isolated || is_blank_controller)
         };
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
@@ -169,4 +173,8 @@ impl Sample {
 fn leads_without_disk(broker: &Broker) -> bool {
     let is_full = broker.disks.iter().any(|disk| disk.state == DiskState::Full && disk.partitions > 0);
     broker.leader_partitions > 0 && (is_full || broker.condition.has_hanging_disk)
+}
+
+fn stops_consumers(broker: &Broker) -> bool {
+    broker.condition.faults.iter().any(|replica| replica.fault == Fault::DamagedEverywhere)
 }

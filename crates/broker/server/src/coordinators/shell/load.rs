@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use coordinator::Loader;
 use host::File;
-use protocol::records::{BatchError, Batches};
+use protocol::records::{BatchError, Batches, verify};
 use storage::{Log, ReadError, ReadLimit, ReadRequest, SliceData};
 use thiserror::Error;
 
@@ -22,8 +22,8 @@ pub(crate) enum LoadError {
     Read(#[from] ReadError),
     #[error("cannot read a segment: {0}")]
     File(#[from] io::Error),
-    #[error("the batch at offset {offset} has an invalid header: {source}")]
-    Header { offset: i64, source: BatchError },
+    #[error("the batch at offset {offset} is damaged: {source}. `yeoul scrub --status` shows its repair")]
+    Damaged { offset: i64, source: BatchError },
 }
 
 /// Replays the whole log into the partition's coordinator. Can wait for the disk if the log [is cold](Log::is_cold).
@@ -72,7 +72,9 @@ impl<S: CoordinatorState> Load<'_, S> {
 
     fn feed_run(&mut self, run: &Bytes) -> Result<bool, LoadError> {
         for batch in Batches::new(run) {
-            let (header, batch) = batch.map_err(|source| LoadError::Header { offset: self.offset, source })?;
+            // Without a damaged batch, the state would lack commits that another replica can restore.
+            let verified = batch.and_then(|(_, batch)| Ok((verify(batch)?, batch)));
+            let (header, batch) = verified.map_err(|source| LoadError::Damaged { offset: self.offset, source })?;
             let Some(fed) = self.partition.feed(&mut self.loader, &run.slice_ref(batch)) else {
                 return Ok(false);
             };

@@ -14,7 +14,7 @@ use crate::Broker;
 use crate::api::inspect;
 use crate::coordinators::shell::partition_in;
 use crate::node::controller_channel::has_error;
-use crate::node::inspect::{InspectRequest, Kind};
+use crate::node::inspect::Kind;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
 
 /// The client id of all requests of the console, for quotas and the audit trail.
@@ -157,17 +157,13 @@ impl Broker {
         payload: Bytes,
         time_limit: Duration,
     ) -> Result<Bytes, SendError> {
-        let incarnation_id = self.membership.incarnation.id;
-        let request = InspectRequest { broker_id: self.node.id, incarnation_id, kind: kind as i8, payload };
-        let pool = self.node.broker_channel.inspection_pool(node_id, kind);
-        let response = self.node.ask_through(&pool, node_id, &request, time_limit).await;
-        let response = response.map_err(|_| SendError::Unanswered { node_id })?;
-        let reason = match ErrorCode::from(response.error_code) {
-            ErrorCode::None => return Ok(response.payload),
-            ErrorCode::ClusterAuthorizationFailed => {
+        let reason = match self.node.inspect(node_id, kind, payload, time_limit).await {
+            Ok(payload) => return Ok(payload),
+            Err(ErrorCode::NetworkException) => return Err(SendError::Unanswered { node_id }),
+            Err(ErrorCode::ClusterAuthorizationFailed) => {
                 format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node.id)
             }
-            error => error.name().to_owned(),
+            Err(error) => error.name().to_owned(),
         };
         Err(SendError::Rejected { node_id, reason })
     }

@@ -7,7 +7,14 @@ use replica::MoveReason;
 use super::family::{Family, Value};
 use crate::Broker;
 
-const FAULT_METRICS: [(&str, &str, Fault); 3] = [
+const FAULT_METRICS: [(&str, &str, Fault); 6] = [
+    ("yeoul_damaged_replicas", "Replicas with damaged or missing records that wait for their repair", Fault::Damaged),
+    (
+        "yeoul_irreparable_replicas",
+        "Replicas with damaged records of which no other replica has a copy",
+        Fault::DamagedEverywhere,
+    ),
+    ("yeoul_repaired_replicas", "Replicas that had damaged records during the last day", Fault::WasDamaged),
     (
         "yeoul_replicas_keeping_records",
         "Followers that keep committed records which their leader lacks",
@@ -33,7 +40,7 @@ const MOVE_REASONS: [(&str, MoveReason); 3] = [
 
 pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
     let (health, faults) = (&broker.node.health, &broker.partitions.replicas.faults);
-    let (found, published) = (faults.all(), broker.node.published());
+    let (found, published) = (broker.partitions.faults(), broker.node.published());
     let leaderless = published.image.topics.indexed(Index::Leaderless);
     let lost = leaderless.filter(|(_, _, partition)| controller::empty_leader(&published.image, partition).is_some());
     let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);

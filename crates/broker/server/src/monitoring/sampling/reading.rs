@@ -53,7 +53,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             has_hanging_disk: broker.node.health.has_hanging_disk.get(),
             is_isolated: broker.node.health.is_isolated.get(),
             is_blank_controller: broker.node.is_blank_controller(),
-            faults: broker.partitions.replicas.faults.all(),
+            faults: broker.partitions.faults(),
         },
     }
 }

@@ -304,7 +304,8 @@ impl LocalReplica {
     fn report_damage(&self, reason: &str) {
         tracing::error!(
             partition = %self.log().id(), offset = self.log().log_end_offset(), reason,
-            "the follower cannot copy a damaged batch of the leader. Stop the leader's broker, so that another in-sync replica leads"
+            "the follower cannot copy a damaged batch of the leader. A leader with Yeoul repairs it: see `yeoul scrub --status`. Otherwise, \
+             stop the leader's broker, so that another in-sync replica leads"
         );
     }
 

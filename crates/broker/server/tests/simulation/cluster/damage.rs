@@ -1,26 +1,30 @@
 //! Bits that flip in flushed files.
 //!
-//! Replicas do not repair each other yet, so a run leaves out the damage that only another replica could reveal:
+//! A run leaves out the damage that a broker can miss or cannot repair:
 //! - the offset and the leader epoch of a batch in a segment, which no checksum covers and which a read does not check
 //! - the files that identify a node, a topic or a vote, and the metadata log
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use host::threads::uptime;
-use protocol::records::Batches;
+use protocol::records::{Batches, HEADER_BYTES};
 use storage::files::names;
 use tracing::info;
 
 use super::Cluster;
+use super::clients::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use super::disks::read;
 use super::events::Event;
+use super::node::Node;
+use crate::clients::TOPIC;
 
 /// Parts of the paths of the files that the broker derives from its logs.
 const DERIVED_FILES: [&str; 6] =
     [names::OFFSET_INDEX, names::TIME_INDEX, ".txn", ".txn", names::PRODUCER_SNAPSHOT, "-checkpoint"];
 /// The positions of the offset and the leader epoch in a batch.
 const UNCHECKED_FIELDS: [std::ops::Range<usize>; 2] = [0..8, 12..16];
+const CRC_AT: usize = 17;
 
 impl Cluster<'_> {
     /// The broker must handle this damage without help.
@@ -47,6 +51,71 @@ impl Cluster<'_> {
         }
     }
 
+    /// Damages a batch that two other nodes have too, and waits until the node has repaired it. That counts as the loss of a disk, because
+    /// a start can truncate the log there.
+    pub(super) fn rot_batch(&mut self, index: usize) {
+        let candidates = self.replicated_batches(index);
+        if candidates.is_empty() || !self.can_lose_disk() || self.layout.changes.reduces_redundancy {
+            return;
+        }
+        let (path, position, mut batch) = candidates[self.below(candidates.len())].clone();
+        let (id, byte) = (self.nodes[index].id, HEADER_BYTES + self.below(batch.len() - HEADER_BYTES));
+        info!(node = id, ?path, position, byte, "a batch rots");
+        // Without its checksum, a batch of a compacted log needs a new copy of the log.
+        for byte in [byte].into_iter().chain((self.below(2) == 0).then_some(CRC_AT)) {
+            batch[byte] ^= 0b11;
+            let flip = |bit| self.nodes[index].disk.flip_bit(&path, (position + byte) as u64 * 8 + bit);
+            (0..2).try_for_each(flip).expect("the file exists");
+        }
+        self.has_lost_disk = true;
+        self.clients.damaged.set(Some(id));
+        self.nodes[index].scrubs = true;
+        self.run_for(self.random_duration(3_000));
+        self.restart_often(index);
+        self.run_until("the node repairs the batch", |cluster| {
+            let (node, name) = (&cluster.nodes[index], path.parent().and_then(Path::file_name));
+            let mut files = segments(node).filter(|file| file.parent().and_then(Path::file_name) == name);
+            let is_whole = |file: PathBuf| read(node, &file).is_some_and(|bytes| batches(&bytes).all(|it| it != batch));
+            cluster.clients.retired.get() == Some(id) || files.all(is_whole)
+        });
+        self.nodes[index].scrubs = false;
+        self.clients.events.add(Event::RepairedBatch);
+    }
+
+    /// Returns the batches of a node that are in three files, with their paths and positions. A move can leave a compacted log without the
+    /// spare replica that a new copy needs.
+    fn replicated_batches(&self, index: usize) -> Vec<(PathBuf, usize, Vec<u8>)> {
+        let moves = self.layout.changes.moves_replicas;
+        let topics = [TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC];
+        let topics =
+            &topics[..if moves { usize::from(!self.layout.features.cleanup.is_compacted) } else { topics.len() }];
+        let of_node = |node: &Node| {
+            let is_wanted =
+                |path: &PathBuf| topics.iter().any(|topic| path.to_string_lossy().contains(&format!("/{topic}-0/")));
+            let mut found = Vec::new();
+            for path in segments(node).filter(is_wanted) {
+                let mut position = 0;
+                for batch in batches(&read(node, &path).unwrap_or_default()) {
+                    found.extend((batch.len() > HEADER_BYTES).then(|| (path.clone(), position, batch.to_vec())));
+                    position += batch.len();
+                }
+            }
+            found
+        };
+        let all = Vec::from_iter(self.nodes.iter().map(of_node));
+        let copies = |batch| all.iter().filter(|own| own.iter().any(|(_, _, other)| other == batch)).count();
+        all[index].iter().filter(|(_, _, batch)| copies(batch) >= 3).cloned().collect()
+    }
+
+    fn restart_often(&mut self, index: usize) {
+        match self.below(4) {
+            0 => {}
+            1 => self.nodes[index].terminate(),
+            2 => self.nodes[index].kill(),
+            _ => self.lose_power_briefly(index),
+        }
+    }
+
     /// Returns whether a bit has flipped. The server often restarts then, because it reads most files only when it starts.
     fn flip_bit(&mut self, index: usize, path_part: &str, event: Event) -> bool {
         let disk = self.nodes[index].disk.clone();
@@ -59,12 +128,7 @@ impl Cluster<'_> {
         info!(node = self.nodes[index].id, ?path, bit, "a bit flips");
         disk.flip_bit(&path, bit).expect("the file exists");
         self.clients.events.add(event);
-        match self.below(4) {
-            0 => {}
-            1 => self.nodes[index].terminate(),
-            2 => self.nodes[index].kill(),
-            _ => self.lose_power_briefly(index),
-        }
+        self.restart_often(index);
         true
     }
 
@@ -75,9 +139,17 @@ impl Cluster<'_> {
     }
 }
 
+fn segments(node: &Node) -> impl Iterator<Item = PathBuf> {
+    node.disk.files(names::LOG).into_iter().filter(|path| path.to_string_lossy().ends_with(names::LOG))
+}
+
+fn batches(segment: &[u8]) -> impl Iterator<Item = &[u8]> {
+    Batches::new(segment).map_while(Result::ok).map(|(_, batch)| batch)
+}
+
 /// Whether a position is in a batch, and the checksum reveals a change there.
 fn has_checksum(segment: &[u8], mut position: usize) -> bool {
-    for (_, batch) in Batches::new(segment).map_while(Result::ok) {
+    for batch in batches(segment) {
         if position < batch.len() {
             return !UNCHECKED_FIELDS.iter().any(|field| field.contains(&position));
         }

@@ -50,6 +50,7 @@ pub enum Event {
     DamagedDerivedFile,
     DamagedJournal,
     DamagedSegment,
+    RepairedBatch,
     HangingDisk,
     RestoredSnapshot,
     ReadFromFollower,

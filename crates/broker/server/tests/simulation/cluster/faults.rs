@@ -38,6 +38,8 @@ pub enum Fault {
     DamagedJournal,
     /// A bit flips in a segment. The operator replaces the machine after a while.
     DamagedSegment,
+    /// Several bits of a batch flip, and the node must repair it.
+    RottenBatch,
     /// All brokers stop, and one of them returns from a snapshot.
     RestoredSnapshot,
     /// The replicas of the topic with unclean elections are down one after the other.
@@ -45,7 +47,7 @@ pub enum Fault {
 }
 
 /// The faults with their relative frequencies.
-const FAULTS: [(Fault, usize); 22] = [
+const FAULTS: [(Fault, usize); 23] = [
     (Fault::Kill, 3),
     (Fault::PowerFailure, 3),
     (Fault::PowerFailureOfAll, 2),
@@ -68,6 +70,7 @@ const FAULTS: [(Fault, usize); 22] = [
     (Fault::DamagedDerivedFile, 3),
     (Fault::DamagedJournal, 1),
     (Fault::DamagedSegment, 2),
+    (Fault::RottenBatch, 6),
 ];
 
 /// Returns the faults of a run, each as often as its frequency. A run lacks half of the kinds, so that the others repeat and meet.
@@ -98,6 +101,7 @@ impl Cluster<'_> {
                 | Fault::FailingDisk(_)
                 | Fault::DamagedDerivedFile
                 | Fault::DamagedSegment
+                | Fault::RottenBatch
         ) {
             self.clients.has_disk_fault.set(true);
         }
@@ -130,6 +134,7 @@ impl Cluster<'_> {
             Fault::DamagedDerivedFile => self.damage_derived_file(index),
             Fault::DamagedJournal => self.damage_journal(index),
             Fault::DamagedSegment => self.damage_segment(index, duration),
+            Fault::RottenBatch => self.rot_batch(index),
             Fault::AlternatingReplicas => return self.alternate_replicas(),
         }
         until

@@ -59,6 +59,7 @@ struct Status {
     /// Blocks all writes. Only the process can wake its own threads, so it drops this itself, at the latest before it stops.
     hang: Cell<Option<Hold>>,
     hang_ended: Notify,
+    scrubs: Cell<bool>,
 }
 
 pub struct Node {
@@ -76,6 +77,8 @@ pub struct Node {
     repaired_errors: u64,
     /// Whether a bit of a segment has flipped. The server may then stop.
     is_damaged: bool,
+    /// Whether the server checks all segments each second.
+    pub scrubs: bool,
     is_retired: bool,
     pub has_served: bool,
     pub options: ServerOptions,
@@ -107,6 +110,7 @@ impl Node {
             has_disk_errors: false,
             repaired_errors: 0,
             is_damaged: false,
+            scrubs: false,
             is_retired: false,
             has_served: false,
             options: ServerOptions {
@@ -137,6 +141,7 @@ impl Node {
     /// Gives the machine a turn. It starts its server again after each end, as systemd does.
     pub fn run_for(&mut self, duration: Duration) {
         let now = uptime();
+        self.status.scrubs.set(self.scrubs);
         self.has_served |= self.status.is_serving.get();
         if self.disk_fault_until.is_some_and(|until| until <= now) {
             self.repair_disk();
@@ -294,11 +299,21 @@ async fn serve(
         reason = server.failed() => Err(reason),
         () = status.terminate.notified() => Ok(()),
         never = check_logs(id, &server, events) => never,
+        never = scrub(&server, status) => never,
         never = end_hangs(status) => never,
     };
     status.hang.take();
     status.is_serving.set(false);
     served.and(server.stop().await.map_err(|error| error.to_string()))
+}
+
+async fn scrub<T>(server: &Server, status: &Status) -> T {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for log in server.logs().iter().filter(|_| status.scrubs.get()) {
+            log.scans().iter().for_each(|scan| log.suspect(scan.base_offset()));
+        }
+    }
 }
 
 async fn end_hangs<T>(status: &Status) -> T {

@@ -1,0 +1,134 @@
+//! Finds damaged and missing records in the segments, and repairs them from other replicas. `docs/decisions/repair.md` has the reasons.
+//!
+//! | module | task |
+//! |---|---|
+//! | `scans` | checks segments: once a month, after a sign of damage, and for `yeoul scrub` |
+//! | `repairs` | fills the holes that the checks have found |
+//! | `offers` | the request with which a replica reads another replica |
+
+pub(crate) mod offers;
+
+mod repairs;
+mod scans;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use diagnostics::{DamagedReplica, RepairState, ReplicaFault, ScrubAction, ScrubReport};
+use host::threads::Mutex;
+use protocol::Uuid;
+use storage::Log;
+
+use super::replication::PartitionId;
+use super::{Partitions, ServedPartitions};
+use crate::log_dirs::directories::Directories;
+use crate::node::Node;
+
+/// The interval in which the tasks look for work.
+const POLL: Duration = Duration::from_millis(500);
+/// A repaired replica stays in the reports for this time, so that somebody checks its disk.
+const REPORT_MS: i64 = 86_400_000;
+
+/// The checks and the findings of a broker.
+#[derive(Default)]
+pub(crate) struct Scrub {
+    /// The replicas that `yeoul scrub` has asked for, with their unchecked bytes.
+    requested: Mutex<BTreeMap<PartitionId, u64>>,
+    findings: Mutex<BTreeMap<PartitionId, Finding>>,
+}
+
+#[derive(Clone)]
+struct Finding {
+    report: DamagedReplica,
+    /// The offsets that an operator has given up.
+    accepted: Vec<Range<i64>>,
+    /// The leader whose whole log was readable, so that this replica can copy it again.
+    whole_leader: Option<i32>,
+    /// The uptime of the next attempt, or of the end of the report after a repair.
+    due_ms: i64,
+}
+
+/// What the tasks use.
+#[derive(Clone)]
+struct Scrubber {
+    node: Arc<Node>,
+    served: Arc<ServedPartitions>,
+    scrub: Arc<Scrub>,
+}
+
+impl Scrub {
+    /// Executes the action for the replicas that `selects` accepts by topic and partition, and reports on them.
+    pub(crate) fn answer(
+        &self,
+        node: &Node,
+        served: &ServedPartitions,
+        action: ScrubAction,
+        selects: impl Fn(&str, i32) -> bool,
+    ) -> ScrubReport {
+        let mut logs = Vec::from_iter(served.all().iter().map(|partition| Arc::clone(&partition.log)));
+        logs.retain(|log| selects(&log.id().topic, log.id().partition));
+        let mut requested = self.requested.lock();
+        if action == ScrubAction::Start {
+            logs.iter().for_each(|log| _ = requested.entry(id_of(log)).or_insert_with(|| log.size_bytes()));
+        }
+        let unchecked_bytes = logs.iter().filter_map(|log| requested.get(&id_of(log)).copied()).reduce(|a, b| a + b);
+        let mut findings = self.findings.lock();
+        let selected = findings.values_mut().filter(|found| selects(&found.report.topic, found.report.partition));
+        let damaged = selected.map(|found| {
+            if action == ScrubAction::AcceptLoss && found.report.state == RepairState::Lost {
+                found.accepted.extend(found.report.lost.clone());
+                found.retry();
+            }
+            found.report.clone()
+        });
+        ScrubReport { broker_epoch: node.epoch(), replicas: logs.len(), unchecked_bytes, damaged: damaged.collect() }
+    }
+
+    /// Returns the findings for the console and the metrics.
+    pub(crate) fn faults(&self) -> Vec<ReplicaFault> {
+        let fault = |Finding { report, .. }: &Finding| {
+            let DamagedReplica { broker, partition, state, .. } = *report;
+            ReplicaFault { fault: state.fault(), broker, topic: report.topic.as_str().into(), partition, path: None }
+        };
+        self.findings.lock().values().map(fault).collect()
+    }
+
+    /// Notes the holes of a log after a check.
+    fn found(&self, broker: i32, log: &Log, holes: Vec<Range<i64>>) {
+        let mut findings = self.findings.lock();
+        if let Some(known) = findings.get_mut(&id_of(log)).filter(|known| !known.report.state.is_whole()) {
+            known.due_ms = 0;
+        } else if !holes.is_empty() && log.id().topic_id != Uuid::METADATA_TOPIC_ID {
+            tracing::error!(
+                partition = %log.id(), offsets = ?holes, dir = %log.dir().display(),
+                "found damaged records. Reads of these offsets fail until the broker has copied them from another replica. Check the \
+                 disk. `yeoul scrub --status` shows the repair"
+            );
+            let (topic, partition, state) = (log.id().topic.to_string(), log.id().partition, RepairState::Repairing);
+            let report = DamagedReplica { broker, topic, partition, holes, lost: Vec::new(), state, obstacle: None };
+            findings.insert(id_of(log), Finding { report, accepted: Vec::new(), whole_leader: None, due_ms: 0 });
+        }
+    }
+}
+
+impl Finding {
+    fn retry(&mut self) {
+        (self.report.state, self.due_ms) = (RepairState::Repairing, 0);
+    }
+}
+
+fn id_of(log: &Log) -> PartitionId {
+    (log.id().topic_id, log.id().partition)
+}
+
+/// Runs the checks of each log directory, and the repairs, until the broker stops.
+pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, directories: &Directories) {
+    let (served, scrub) = (Arc::clone(&partitions.served), Arc::clone(&partitions.scrub));
+    let scrubber = Scrubber { node: Arc::clone(node), served, scrub };
+    for opened in directories.online() {
+        node.spawn_until_stop(scrubber.clone().check_directory(Arc::clone(&opened.dir)));
+    }
+    node.spawn_until_stop(scrubber.repair_replicas());
+}

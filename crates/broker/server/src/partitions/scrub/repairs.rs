@@ -1,0 +1,197 @@
+//! Fills the holes of this broker's replicas, one segment at a time.
+
+use std::sync::Arc;
+
+use diagnostics::RepairState;
+use protocol::records::Batches;
+use quorum::spawn_blocking;
+use storage::{Applied, Offer, Repair};
+use tokio::time::sleep;
+
+use super::{Finding, POLL, REPORT_MS, Scrubber, offers};
+use crate::partitions::Partition;
+use crate::partitions::replication::PartitionId;
+
+/// The shortest pause after an attempt that met an obstacle.
+const RETRY_MS: i64 = 1_000;
+/// The pause is also this many times as long as the attempt, so that hopeless attempts cost little.
+const RETRY_FACTOR: i64 = 20;
+
+/// An attempt to repair a replica.
+struct Attempt<'a> {
+    scrubber: &'a Scrubber,
+    id: PartitionId,
+    partition: Arc<Partition>,
+    known: &'a metadata::Partition,
+    finding: &'a mut Finding,
+}
+
+/// Why a repair waits, and what helps.
+type Obstacle = String;
+
+impl Scrubber {
+    pub(super) async fn repair_replicas(self) {
+        loop {
+            sleep(POLL).await;
+            let now_ms = self.node.host.clock.uptime_ms();
+            let due = |(id, found): (&PartitionId, &Finding)| (found.due_ms <= now_ms).then(|| (*id, found.clone()));
+            let due = Vec::from_iter(self.scrub.findings.lock().iter().filter_map(due));
+            for (id, finding) in due {
+                self.repair_replica(id, finding).await;
+            }
+        }
+    }
+
+    async fn repair_replica(&self, id: PartitionId, mut finding: Finding) {
+        let (published, clock) = (self.node.published(), &self.node.host.clock);
+        let known = published.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
+        let known = known.filter(|known| known.replicas.contains(&self.node.id) && !finding.report.state.is_whole());
+        let Some(known) = known else { return drop(self.scrub.findings.lock().remove(&id)) };
+        let Some(partition) = self.served.in_any_role(id.0, id.1) else { return };
+        let (before, begin_ms, log) = (finding.report.clone(), clock.uptime_ms(), Arc::clone(&partition.log));
+        Attempt { scrubber: self, id, partition, known, finding: &mut finding }.run().await;
+        if (finding.report.state, &finding.report.obstacle) != (before.state, &before.obstacle) {
+            announce(&finding);
+        }
+        finding.due_ms = match finding.report.state {
+            RepairState::Repairing => 0,
+            state if state.is_whole() => begin_ms + REPORT_MS,
+            _ => begin_ms + RETRY_MS.max(RETRY_FACTOR * (clock.uptime_ms() - begin_ms)),
+        };
+        let is_whole = finding.report.state.is_whole();
+        // An operator can have accepted the loss during the attempt.
+        if let Some(current) = self.scrub.findings.lock().get_mut(&id).filter(|it| it.accepted == finding.accepted) {
+            *current = finding;
+        }
+        // A check can have found another hole during the attempt.
+        if is_whole {
+            let this = self.clone();
+            let _ = spawn_blocking(move || this.scrub.found(this.node.id, &log, log.holes())).await;
+        }
+    }
+}
+
+impl Attempt<'_> {
+    async fn run(&mut self) {
+        let log = Arc::clone(&self.partition.log);
+        let Ok((holes, repairs)) = spawn_blocking(move || (log.holes(), log.repairs())).await else { return };
+        let Finding { report, accepted, .. } = &mut *self.finding;
+        report.obstacle = None;
+        if holes.is_empty() {
+            report.lost.clone_from(accepted);
+            report.state = if accepted.is_empty() { RepairState::Repaired } else { RepairState::Accepted };
+            return;
+        }
+        (report.holes, report.lost, report.state) = (holes, Vec::new(), RepairState::Repairing);
+        for repair in repairs {
+            let outcome = self.repair(repair).await;
+            let report = &mut self.finding.report;
+            report.state = report.state.max(*outcome.as_ref().unwrap_or(&RepairState::Waiting));
+            report.obstacle = report.obstacle.take().or(outcome.err());
+        }
+    }
+
+    async fn repair(&mut self, mut repair: Repair) -> Result<RepairState, Obstacle> {
+        while let Some(offset) = repair.wanted() {
+            self.ask_replicas(&mut repair, offset).await?;
+        }
+        if !repair.accept_loss(&self.finding.accepted) {
+            self.finding.report.lost.extend(repair.lost());
+            return Ok(RepairState::Lost);
+        }
+        if repair.needs_new_copy() {
+            return self.copy_again().await.map(|()| RepairState::Repairing);
+        }
+        let dir = Arc::clone(&self.partition.log_dir);
+        match spawn_blocking(move || repair.apply(&dir)).await {
+            Ok(Ok(Applied::Done(Some(dir)))) => {
+                tracing::warn!(dir = %dir.display(), "saved the damaged bytes of a segment. This directory stays until you delete it");
+            }
+            Ok(Err(error)) if error.is_disk_full() => {
+                return Err("The disk has no room for a second copy of the segment. Free some space".to_owned());
+            }
+            Ok(Err(error)) => return Err(format!("The broker cannot write the segment again: {error}")),
+            _ => {}
+        }
+        Ok(RepairState::Repairing)
+    }
+
+    /// Advances the repair. An offset is lost only if each replica says so, because a silent one can have the last copy.
+    async fn ask_replicas(&self, repair: &mut Repair, offset: i64) -> Result<(), Obstacle> {
+        let (node, isr) = (&self.scrubber.node, &self.known.isr);
+        let mut others = Vec::from_iter(self.known.replicas.iter().copied().filter(|id| *id != node.id));
+        others.sort_by_key(|id| !isr.contains(id));
+        let (mut lost_below, mut silent) = (i64::MAX, None);
+        for broker in others {
+            let offer = offers::ask(node, broker, self.id, offset).await;
+            let lacks_below = offer.map(|offer| repair.offer(&offer, isr.contains(&broker) && isr.contains(&node.id)));
+            match lacks_below.filter(|below| *below > offset) {
+                _ if repair.wanted() != Some(offset) => return Ok(()),
+                Some(below) => lost_below = lost_below.min(below),
+                None => silent = silent.or(Some(broker)),
+            }
+        }
+        if let Some(broker) = silent {
+            return Err(format!(
+                "Broker {broker} may have the last copy, but it does not send it. Start it, with Yeoul. If it is gone for good, remove \
+                 it from the replicas with `yeoul reassign-partitions`"
+            ));
+        }
+        repair.lose_below(lost_below);
+        Ok(())
+    }
+
+    /// Takes the next step toward a new copy of the whole log. Only a follower outside the ISR can empty its log.
+    async fn copy_again(&mut self) -> Result<(), Obstacle> {
+        let (leader, Partition { replica, leads, in_sync, in_sync_min, .. }) = (self.known.leader, &*self.partition);
+        let needs = |what: &str| format!("The replica must copy its whole log again, and needs {what}");
+        let replica = replica.as_ref().ok_or_else(|| needs("another replica"))?;
+        let source = self.known.isr.iter().copied().find(|id| *id != leader).filter(|_| *leads).unwrap_or(leader);
+        if self.finding.whole_leader != Some(source) && !self.is_whole(source).await {
+            return Err(needs("a leader without damage. Start all brokers, and see `yeoul scrub --status`"));
+        }
+        self.finding.whole_leader = Some(source);
+        if *leads {
+            replica.hand_over()
+        } else {
+            replica.start_anew(leader)
+        }
+        let has_spare = in_sync > in_sync_min || !self.known.isr.contains(&self.scrubber.node.id);
+        let spare =
+            "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting";
+        has_spare.then_some(()).ok_or_else(|| needs(spare))
+    }
+
+    /// Whether another broker can read all records that this replica has committed.
+    async fn is_whole(&self, broker: i32) -> bool {
+        let (node, log) = (&self.scrubber.node, &self.partition.log);
+        let (mut offset, end) = (log.log_start_offset(), log.high_watermark());
+        while offset < end && broker != node.id {
+            let Some(Offer::Batches(batches)) = offers::ask(node, broker, self.id, offset).await else { return false };
+            let last = Batches::new(&batches).map_while(Result::ok).last();
+            let Some(next) = last.map(|(header, _)| header.next_offset()).filter(|next| *next > offset) else { break };
+            offset = next;
+        }
+        offset >= end
+    }
+}
+
+fn announce(Finding { report, .. }: &Finding) {
+    let (topic, number) = (&report.topic, report.partition);
+    let partition = format_args!("{topic}-{number}");
+    match report.state {
+        RepairState::Repaired => tracing::warn!(partition, offsets = ?report.holes, "repaired damaged records"),
+        RepairState::Accepted => {
+            tracing::warn!(partition, offsets = ?report.lost, "gave up damaged records at the request of an operator");
+        }
+        RepairState::Repairing => {}
+        RepairState::Waiting => {
+            tracing::warn!(partition, "a repair waits. {}", report.obstacle.as_deref().unwrap_or_default())
+        }
+        RepairState::Lost => tracing::error!(
+            partition, offsets = ?report.lost,
+            "no replica has a copy of damaged records, so consumers stop there. To give them up, run: \
+             yeoul scrub --bootstrap-server HOST:PORT --topic {topic} --partition {number} --accept-data-loss"
+        ),
+    }
+}

@@ -1,0 +1,186 @@
+//! The holes of a log: reads refuse them, and report the signs of further holes. `docs/decisions/repair.md` has the reasons.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use host::{DirEntry, OpenMode};
+use protocol::Uuid;
+
+use super::Log;
+use super::gaps::BOUNDARY_OFFSETS;
+use crate::StorageError;
+use crate::files::names;
+use crate::segment::{Findings, Hole, HoleScan, Segment, SegmentError};
+
+/// A check of all batches of a segment. The log knows the holes when it ends.
+pub struct Scan {
+    log: Arc<Log>,
+    segment: Arc<Segment>,
+    /// With the log's number of cut segments at the first step.
+    progress: Option<(HoleScan, u64)>,
+}
+
+impl Scan {
+    pub(crate) fn new(log: &Arc<Log>, segment: Arc<Segment>) -> Scan {
+        Scan { log: Arc::clone(log), segment, progress: None }
+    }
+
+    /// Returns the log of the segment.
+    pub fn log(&self) -> &Arc<Log> {
+        &self.log
+    }
+
+    /// Returns the offset in the names of the segment's files.
+    pub fn base_offset(&self) -> i64 {
+        self.segment.base_offset()
+    }
+
+    /// Checks the next few MiB, past the page cache. Returns their size, or 0 at the end. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// The process has too many open files. An unreadable file is no error, but a hole.
+    pub fn step(&mut self) -> Result<u64, StorageError> {
+        let Scan { log, segment, progress } = self;
+        let (scan, segment_cuts) = progress.get_or_insert_with(|| log.begin_scan(segment));
+        let bytes = segment.borrow_file(|| scan.step(segment))?;
+        if bytes == 0 {
+            log.end_scan(segment, scan.finish(), *segment_cuts);
+        }
+        Ok(bytes)
+    }
+}
+
+impl Log {
+    /// Returns a check for each segment.
+    pub fn scans(self: &Arc<Self>) -> Vec<Scan> {
+        self.segments_from(0).into_iter().map(|segment| Scan::new(self, segment)).collect()
+    }
+
+    fn begin_scan(&self, segment: &Segment) -> (HoleScan, u64) {
+        let state = self.destage.lock();
+        // An open file stays readable after somebody has deleted it.
+        if !state.unsynced.iter().any(|unsynced| std::ptr::eq(&**unsynced, segment)) {
+            segment.release_file();
+        }
+        let offsets = segment.base_offset()..self.end_of(segment);
+        (HoleScan::new(segment.size(), offsets, self.log_start_offset()), state.segment_cuts)
+    }
+
+    fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, segment_cuts: u64) {
+        let state = self.destage.lock();
+        if self.position_of(std::slice::from_ref(segment)).is_none() || self.is_deleted() || self.is_closed() {
+            return;
+        }
+        if state.segment_cuts != segment_cuts {
+            return self.context.suspects.add(self, segment);
+        }
+        segment.set_findings(findings);
+        drop(state);
+        if !self.holes_of(segment).is_empty() {
+            // Without the mark, the next start only finds the holes later.
+            let _ = self.partition_dir.disk.open(&segment.path(names::DAMAGED), OpenMode::ReadWrite);
+        }
+    }
+
+    /// Returns the offset at which the next segment starts, or else the end of the batches.
+    pub(super) fn end_of(&self, segment: &Segment) -> i64 {
+        self.segment_after(segment).map_or_else(|| segment.next_offset(), |next| next.base_offset())
+    }
+
+    /// Returns the offsets whose records are known to be damaged or missing, in ascending order. Can block on disk I/O.
+    pub fn holes(&self) -> Vec<Range<i64>> {
+        let holes = self.damaged_segments().flat_map(|segment| self.holes_of(&segment));
+        let start = self.log_start_offset();
+        self.missing_start()
+            .into_iter()
+            .chain(holes)
+            .map(|hole| hole.offsets.start.max(start)..hole.offsets.end)
+            .collect()
+    }
+
+    pub(super) fn damaged_segments(&self) -> impl Iterator<Item = Arc<Segment>> {
+        let is_scanned = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.is_complete);
+        self.segments_from(0).into_iter().filter(is_scanned).filter(|segment| !self.holes_of(segment).is_empty())
+    }
+
+    /// Omits deleted records, and the gaps that compaction can have caused.
+    pub(super) fn holes_of(&self, segment: &Segment) -> Vec<Hole> {
+        let Some(found) = segment.findings() else { return Vec::new() };
+        let is_gap = |hole: &Hole| {
+            hole.positions.is_empty() && (found.has_gaps || is_wide(&hole.offsets) || self.may_be_compacted())
+        };
+        let has_records = |hole: &&Hole| hole.offsets.end > hole.offsets.start.max(self.log_start_offset());
+        found.holes.iter().filter(has_records).filter(|hole| !is_gap(hole)).cloned().collect()
+    }
+
+    /// Returns the hole before the first segment, if the log starts earlier. Its first batch can start below the log start offset.
+    pub(super) fn missing_start(&self) -> Option<Hole> {
+        let first = self.segments.read().first()?.base_offset();
+        let missing = self.log_start_offset()..first;
+        let is_hole = !missing.is_empty() && !is_wide(&missing) && !self.is_truncating();
+        is_hole.then_some(Hole { offsets: 0..first, positions: 0..0, crc: None })
+    }
+
+    /// Fails if an offset is in a hole. A reader would otherwise get damaged records, or skip the missing ones.
+    pub(super) fn check_whole(&self, offset: i64) -> Result<(), SegmentError> {
+        let Some(segment) = self.is_below_tail(offset).then(|| self.segment_holding(offset)).flatten() else {
+            return Ok(());
+        };
+        self.check_end(&segment)?;
+        let mut holes = self.missing_start().into_iter().chain(self.holes_of(&segment));
+        holes.find(|hole| hole.offsets.contains(&offset)).map_or(Ok(()), |hole| Err(segment.refusal(&hole)))
+    }
+
+    /// Fails if records are missing between a segment and the next one. They can include the markers of transactions.
+    pub(super) fn check_continues(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
+        self.check_end(segment)?;
+        let missing = self.holes_of(segment).pop().filter(|hole| hole.positions.is_empty());
+        missing.map_or(Ok(()), |hole| Err(segment.refusal(&hole)))
+    }
+
+    /// Compares the end of a replica's segment with the next segment, once. A follower would copy a gap as if compaction had caused it.
+    fn check_end(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
+        let is_replica = self.offsets.is_replicated() && self.id.topic_id != Uuid::METADATA_TOPIC_ID;
+        if segment.is_writable() || segment.findings().is_some() || !is_replica || self.config.load().compacted {
+            return Ok(());
+        }
+        let (size, end) = segment.extent();
+        let offsets = match segment.borrow_file(|| segment.end_below(end)) {
+            Ok(stored_end) => stored_end..end,
+            // The read itself reports damage, and handles a file that is being replaced.
+            Err(SegmentError::Corrupt { .. }) => end..end,
+            Err(SegmentError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(error),
+        };
+        let holes = Vec::from_iter((!offsets.is_empty()).then_some(Hole { offsets, positions: size..size, crc: None }));
+        if !holes.is_empty() {
+            self.context.suspects.add(self, segment);
+        }
+        segment.set_findings(Findings { holes, ..Findings::default() });
+        Ok(())
+    }
+
+    /// Asks for a [check](crate::LogDir::next_suspect) of the segment with this offset, because a reader has met damage. Never blocks.
+    pub fn suspect(&self, offset: i64) {
+        self.segment_holding(offset).inspect(|segment| self.context.suspects.add(self, segment));
+    }
+
+    /// Asks for a check of the segments that had holes before the start, or that follow missing segments.
+    pub(super) fn suspect_marked(&self, entries: &[DirEntry]) {
+        let marked = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::DAMAGED));
+        for offset in marked.chain(self.missing_start().map(|hole| hole.offsets.end)) {
+            self.remove_mark_of_damage(offset);
+            self.suspect(offset);
+        }
+    }
+
+    /// A remaining mark costs only a check.
+    pub(super) fn remove_mark_of_damage(&self, base_offset: i64) {
+        let _ = self.partition_dir.disk.remove_file(&self.dir().join(names::of_offset(base_offset, names::DAMAGED)));
+    }
+}
+
+/// Only compaction leaves a gap of this width.
+fn is_wide(offsets: &Range<i64>) -> bool {
+    offsets.end - offsets.start >= BOUNDARY_OFFSETS
+}

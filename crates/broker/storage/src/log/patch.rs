@@ -1,0 +1,122 @@
+//! Collects the batches of other replicas for a hole, and the offsets that no replica has (pure).
+
+use std::ops::Range;
+
+use bytes::{Bytes, BytesMut};
+use protocol::compression::Compression;
+use protocol::records::{
+    BatchBuilder, BatchHeader, Batches, empty_batch, end_txn_marker, set_base_offset_and_epoch, verify,
+};
+
+use crate::AbortedTransaction;
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::segment::Hole;
+
+/// What a replica has at an offset.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Offer {
+    /// Whole batches, from the first one that ends at or after the offset.
+    Batches(Bytes),
+    /// The replica has no records from the offset up to this one: they are damaged, deleted, or not copied yet.
+    LacksBelow(i64),
+}
+
+/// The replacement of a hole.
+pub(super) struct Patch {
+    pub(super) hole: Hole,
+    /// The offsets that are neither found nor lost yet.
+    pub(super) wanted: Range<i64>,
+    /// In the order of their offsets.
+    pub(super) batches: Vec<(BatchHeader, Bytes)>,
+    pub(super) lost: Vec<Range<i64>>,
+}
+
+impl Patch {
+    pub(super) fn new(hole: Hole, log_start: i64) -> Patch {
+        let wanted = hole.offsets.start.max(log_start)..hole.offsets.end;
+        Patch { hole, wanted, batches: Vec::new(), lost: Vec::new() }
+    }
+
+    /// Takes the batches that continue the patch. `belongs` says whether a batch is one of this log. Returns the offset below which the
+    /// replica has no further records.
+    pub(super) fn take(&mut self, records: &[u8], has_gaps: bool, belongs: impl Fn(&BatchHeader) -> bool) -> i64 {
+        for (header, batch) in verified(records) {
+            let header = header.following(self.wanted.start);
+            if header.base_offset > self.wanted.start && !has_gaps {
+                return header.base_offset;
+            }
+            if header.base_offset >= self.wanted.end {
+                self.wanted.start = self.wanted.end;
+            }
+            // The log start offset can be within a batch.
+            let first = self.batches.last().map_or(self.hole.offsets.start, |(last, _)| last.next_offset());
+            if header.base_offset < first || !self.wanted.contains(&header.last_offset()) || !belongs(&header) {
+                break;
+            }
+            self.lost.iter_mut().for_each(|lost| lost.end = lost.end.min(header.base_offset));
+            self.lost.retain(|lost| !lost.is_empty());
+            self.wanted.start = header.next_offset();
+            self.batches.push((header, Bytes::copy_from_slice(batch)));
+        }
+        self.wanted.start
+    }
+
+    /// Notes that no replica has the next offsets.
+    pub(super) fn lose_below(&mut self, offset: i64) {
+        let start = self.lost.pop_if(|last| last.end == self.wanted.start).map_or(self.wanted.start, |last| last.start);
+        self.wanted.start = offset.clamp(self.wanted.start, self.wanted.end);
+        self.lost.push(start..self.wanted.start);
+    }
+
+    pub(super) fn size_bytes(&self) -> u64 {
+        self.batches.iter().map(|(_, batch)| batch.len() as u64).sum()
+    }
+
+    /// Returns the batches that the hole had, if they are certain: one with the same checksum and size, or all records with the same size.
+    /// Another replica of a compacted log can keep a value whose tombstone this log has removed, or lack a tombstone that this log needs.
+    pub(super) fn original_batches(&self) -> Option<&[(BatchHeader, Bytes)]> {
+        let Hole { offsets, positions, crc } = &self.hole;
+        let size_bytes = positions.end - positions.start;
+        let same =
+            self.batches.iter().find(|(header, batch)| Some(header.crc) == *crc && batch.len() as u64 == size_bytes);
+        let records: i64 = self.batches.iter().map(|(header, _)| i64::from(header.records_count)).sum();
+        let are_all = records == offsets.end - offsets.start && self.size_bytes() == size_bytes;
+        same.map(std::slice::from_ref).or(are_all.then_some(&self.batches))
+    }
+
+    /// Fills the lost offsets with empty batches, as compaction leaves them, so that consumers and followers pass them. Restores the markers
+    /// of the `aborted` transactions, because a follower would otherwise expose their records.
+    pub(super) fn fill_lost(&mut self, epochs: &LeaderEpochs, aborted: &[AbortedTransaction]) {
+        for Range { mut start, end } in self.lost.clone() {
+            while start < end {
+                let abort = aborted.iter().find(|abort| abort.last_offset >= start);
+                let next_epoch = epochs.entries().iter().map(|epoch| epoch.start_offset).find(|offset| *offset > start);
+                let limit = next_epoch.into_iter().chain(abort.map(|abort| abort.last_offset)).fold(end, i64::min);
+                let mut batch = BytesMut::from(match abort.filter(|_| limit == start) {
+                    Some(abort) => end_txn_marker(0, abort.producer_id, 0, false, 0),
+                    None => without_records(limit - start),
+                });
+                set_base_offset_and_epoch(&mut batch, start, epochs.epoch_at(start).unwrap_or(-1));
+                let header = header_of(&batch);
+                start = header.next_offset();
+                self.batches.push((header, batch.freeze()));
+            }
+        }
+        self.batches.sort_by_key(|(header, _)| header.base_offset);
+    }
+}
+
+/// Returns the batches before the first damaged one.
+pub(super) fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+    Batches::new(records).map_while(|batch| batch.ok().filter(|(_, bytes)| verify(bytes).is_ok()))
+}
+
+/// Builds a batch that uses up to this many offsets.
+fn without_records(offsets: i64) -> Bytes {
+    let last_offset_delta = offsets.min(super::gaps::BOUNDARY_OFFSETS) as i32 - 1;
+    empty_batch(&BatchHeader { last_offset_delta, ..header_of(&BatchBuilder::new(0, Compression::None).build()) })
+}
+
+fn header_of(built: &[u8]) -> BatchHeader {
+    BatchHeader::parse(built).expect("a built batch has a header")
+}

@@ -1,0 +1,309 @@
+//! Replaces a damaged segment with one that has the batches of other replicas in its holes.
+//!
+//! The new segment enters the log as a compacted one does, so a crash leaves either the old segment or the new one.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use host::OpenMode;
+use protocol::records::{BatchHeader, read_end_txn};
+
+use super::Log;
+use super::patch::{Offer, Patch, verified};
+use crate::cleaner::{CleanError, Output};
+use crate::files::names;
+use crate::segment::{Findings, Hole, Segment};
+use crate::{AbortedTransaction, DestageMode, LogDir, StorageError};
+
+/// A repair collects about this many bytes in memory. A larger hole at the end of a segment takes several repairs.
+const PATCH_BYTES_MAX: u64 = 64 << 20;
+
+/// The repair of a segment. [Offer](Repair::offer) it the [wanted](Repair::wanted) records of the other replicas, and then
+/// [apply](Repair::apply) it.
+pub struct Repair {
+    log: Arc<Log>,
+    /// `None` for the hole before the first segment.
+    segment: Option<Arc<Segment>>,
+    patches: Vec<Patch>,
+    is_compacted: bool,
+    /// Whether an operator has given up offsets of these holes.
+    accepts_loss: bool,
+    truncation_count: u64,
+}
+
+/// The result of [`Repair::apply`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Applied {
+    /// The log has the new segment. If that lacks a part of a hole, this stray directory has the damaged bytes.
+    Done(Option<PathBuf>),
+    /// The log is busy or has changed, so a new repair must follow.
+    Postponed,
+}
+
+impl Log {
+    /// Returns a repair for each segment with [holes](Log::holes). Can block on disk I/O.
+    pub fn repairs(self: &Arc<Self>) -> Vec<Repair> {
+        let truncation_count = self.truncation_count();
+        let repair = |holes: Vec<Hole>, segment: Option<Arc<Segment>>| Repair {
+            log: Arc::clone(self),
+            patches: holes.into_iter().map(|hole| Patch::new(hole, self.log_start_offset())).collect(),
+            is_compacted: self.may_be_compacted()
+                || segment.iter().filter_map(|it| it.findings()).any(|it| it.has_gaps),
+            accepts_loss: false,
+            segment,
+            truncation_count,
+        };
+        let damaged = self.damaged_segments().map(|segment| repair(self.holes_of(&segment), Some(segment)));
+        self.missing_start().map(|hole| repair(vec![hole], None)).into_iter().chain(damaged).collect()
+    }
+
+    /// Returns about 1 MiB of verified batches for the repair of another replica. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error, or damage whose extent is not known yet. The segment is then a [suspect](LogDir::next_suspect).
+    pub fn offer(&self, offset: i64) -> Result<Offer, StorageError> {
+        self.check_not_truncating()?;
+        let end = self.acknowledged_end();
+        let mut lacking = [i64::MIN..self.log_start_offset(), end..i64::MAX].into_iter().chain(self.holes());
+        if let Some(lacking) = lacking.find(|lacking| lacking.contains(&offset)) {
+            return Ok(Offer::LacksBelow(lacking.end));
+        }
+        let run = self.read_whole_run(offset, end)?.unwrap_or_default();
+        let size: usize = verified(&run).map(|(_, batch)| batch.len()).sum();
+        if size < run.len() {
+            self.suspect(offset);
+        }
+        let is_usable = size > 0 && offset >= self.log_start_offset();
+        is_usable.then(|| Offer::Batches(run.slice(..size))).ok_or(StorageError::Failing("the batch is damaged".into()))
+    }
+}
+
+impl Repair {
+    /// Returns the next offset to ask the other replicas for, or `None` if the repair takes no more.
+    pub fn wanted(&self) -> Option<i64> {
+        let has_room = self.patches.iter().map(Patch::size_bytes).sum::<u64>() < PATCH_BYTES_MAX;
+        self.patches.iter().find(|patch| !patch.wanted.is_empty() && has_room).map(|patch| patch.wanted.start)
+    }
+
+    /// Takes what fits of a replica's answer for the [wanted](Repair::wanted) offset. Returns the offset below which that replica has nothing
+    /// more. The leader epochs prove that a batch belongs to this log. So does a committed offset, if both replicas `are_in_sync`.
+    pub fn offer(&mut self, offer: &Offer, are_in_sync: bool) -> i64 {
+        let belongs = |header: &BatchHeader| {
+            self.log.epochs.read().epoch_at(header.last_offset()) == Some(header.partition_leader_epoch)
+                || (are_in_sync && header.next_offset() <= self.log.high_watermark())
+        };
+        match (offer, self.patches.iter_mut().find(|patch| !patch.wanted.is_empty())) {
+            (Offer::Batches(records), Some(patch)) => patch.take(records, self.is_compacted, belongs),
+            (Offer::Batches(_), None) => i64::MIN,
+            (Offer::LacksBelow(offset), _) => *offset,
+        }
+    }
+
+    /// Notes that no replica has the records from the [wanted](Repair::wanted) offset up to this one.
+    pub fn lose_below(&mut self, offset: i64) {
+        if let Some(patch) = self.patches.iter_mut().find(|patch| !patch.wanted.is_empty()) {
+            patch.lose_below(offset);
+        }
+    }
+
+    /// Returns the offsets that [`apply`](Repair::apply) would give up.
+    pub fn lost(&self) -> Vec<Range<i64>> {
+        let lost = self.patches.iter().flat_map(|patch| patch.lost.clone());
+        lost.filter(|_| self.new_log_start().is_none()).collect()
+    }
+
+    /// Notes the offsets that an operator has given up. Returns whether they include all [lost](Repair::lost) ones.
+    pub fn accept_loss(&mut self, accepted: &[Range<i64>]) -> bool {
+        let contains = |outer: &Range<i64>, inner: &Range<i64>| outer.start <= inner.start && inner.end <= outer.end;
+        let are_all = self.lost().iter().all(|lost| accepted.iter().any(|it| contains(it, lost)));
+        self.accepts_loss =
+            are_all && self.patches.iter().any(|patch| accepted.iter().any(|it| contains(&patch.hole.offsets, it)));
+        are_all
+    }
+
+    /// Returns whether only a new copy of the whole log can fill the holes: they are too large, or compaction has made the replicas differ.
+    pub fn needs_new_copy(&self) -> bool {
+        let is_last = |patch: &Patch| self.segment.iter().all(|segment| self.log.end_of(segment) == patch.wanted.end);
+        let is_filled = |patch: &Patch| patch.wanted.is_empty() || (is_last(patch) && !self.is_compacted);
+        let is_certain = |patch: &Patch| !self.is_compacted || self.accepts_loss || patch.original_batches().is_some();
+        self.new_log_start().is_none() && !self.patches.iter().all(|patch| is_filled(patch) && is_certain(patch))
+    }
+
+    /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.
+    fn new_log_start(&self) -> Option<i64> {
+        let patch = self.patches.first().filter(|_| self.segment.is_none())?;
+        let first = patch.batches.first().map_or(patch.wanted.start, |(header, _)| header.base_offset);
+        let deleted = patch.lost.first().map(|lost| lost.end).filter(|end| *end <= first);
+        deleted.or(patch.batches.is_empty().then_some(first))
+    }
+
+    /// Writes the new segment, and puts it into the log. The [lost](Repair::lost) offsets stay without records. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error, or new damage. The log then keeps its segment.
+    ///
+    /// # Panics
+    /// If the repair still [wants](Repair::wanted) records.
+    pub fn apply(mut self, dir: &LogDir) -> Result<Applied, StorageError> {
+        assert!(self.wanted().is_none(), "a repair is applied after the other replicas have answered");
+        let log = Arc::clone(&self.log);
+        let _repairing = log.context.repairing.lock();
+        match log.rewriting(|| self.rewrite(dir)) {
+            Ok(saved) => Ok(Applied::Done(saved)),
+            Err(CleanError::Canceled) => Ok(Applied::Postponed),
+            Err(CleanError::Replace(error)) => Err(error).inspect_err(|error| log.handle_disk_error(error)),
+            Err(CleanError::Storage(error)) => Err(error),
+            Err(error) => Err(StorageError::Failing(error.to_string().into())),
+        }
+    }
+
+    fn rewrite(&mut self, dir: &LogDir) -> Result<Option<PathBuf>, CleanError> {
+        self.check_current()?;
+        if let Some(offset) = self.new_log_start() {
+            return Ok(self.log.advance_log_start(offset).map(|()| None)?);
+        }
+        self.close_segment(dir)?;
+        // A segment that only lacks its end stays, and the missing batches get a segment of their own.
+        let original = self
+            .segment
+            .clone()
+            .filter(|segment| segment.size() == 0 || self.patches.iter().any(|patch| !patch.hole.positions.is_empty()));
+        let aborted = original.as_ref().map_or(Some(Vec::new()), |original| original.aborted().ok().flatten());
+        self.complete_patches(aborted.as_deref().unwrap_or_default());
+        let first = self.batches().next().map(|(header, _)| header.base_offset);
+        let base_offset = original.as_ref().map(|it| it.base_offset()).or(first).ok_or(CleanError::Canceled)?;
+        let size_bytes = original.iter().map(|it| it.size()).chain(self.patches.iter().map(Patch::size_bytes)).sum();
+        dir.check_room_for_copy(self.log.dir(), size_bytes)?;
+        let direct = self.log.context.options.destage == DestageMode::Direct;
+        let interval = self.log.config().index_interval_bytes;
+        let mut output = Output::create(&self.log.partition_dir, base_offset, interval, direct)?;
+        let written = self.write(original.as_deref(), &mut output);
+        let new = output.into_segment();
+        self.keep_index(&new, aborted);
+        let saved = written.and_then(|()| Ok(self.save_damaged_bytes(dir)?));
+        let installed = saved.and_then(|saved| self.install(original, &new).map(|()| saved));
+        if !matches!(installed, Ok(_) | Err(CleanError::Replace(_))) {
+            new.remove_files();
+        }
+        installed
+    }
+
+    fn check_current(&self) -> Result<(), CleanError> {
+        let is_gone = self.log.is_closed() || self.log.is_deleted() || self.needs_new_copy();
+        if is_gone { Err(CleanError::Canceled) } else { self.log.check_not_truncated(self.truncation_count) }
+    }
+
+    /// Makes the segment inactive, and independent of the journal.
+    fn close_segment(&self, dir: &LogDir) -> Result<(), CleanError> {
+        let Some(segment) = &self.segment else { return Ok(()) };
+        let is_closed =
+            || self.log.segment_after(segment).is_some_and(|next| next.base_offset() <= self.log.recovery_point());
+        if !is_closed() {
+            dir.checkpoint()?;
+        }
+        if self.log.segment_after(segment).is_none() && !self.log.begin_empty_segment(self.log.recovery_point())? {
+            self.log.writer.lock().rolls_next = true;
+        }
+        if is_closed() { Ok(self.log.persist_recovery_point()?) } else { Err(CleanError::Canceled) }
+    }
+
+    fn complete_patches(&mut self, aborted: &[AbortedTransaction]) {
+        for patch in &mut self.patches {
+            if let Some(original) = patch.original_batches().filter(|_| self.is_compacted) {
+                patch.batches = original.to_vec();
+            }
+            patch.fill_lost(&self.log.epochs.read(), aborted);
+        }
+    }
+
+    fn batches(&self) -> impl Iterator<Item = &(BatchHeader, bytes::Bytes)> {
+        self.patches.iter().flat_map(|patch| &patch.batches)
+    }
+
+    /// Merges the valid batches of the original with the patches.
+    fn write(&self, original: Option<&Segment>, output: &mut Output) -> Result<(), CleanError> {
+        let pace = |_| if self.log.is_closed() { Err(CleanError::Canceled) } else { Ok(()) };
+        let mut patched = self.batches().peekable();
+        if let Some(original) = original {
+            let found = original.findings().ok_or(CleanError::Canceled)?;
+            // Another check has found further holes meanwhile.
+            if !self.log.holes_of(original).iter().eq(self.patches.iter().map(|patch| &patch.hole)) {
+                return Err(CleanError::Canceled);
+            }
+            let starts = std::iter::once(0).chain(found.holes.iter().map(|hole| hole.positions.end));
+            let ends = found.holes.iter().map(|hole| hole.positions.start).chain([original.size()]);
+            let mut copy = |header: &BatchHeader, batch: &[u8]| {
+                while let Some((earlier, batch)) = patched.next_if(|(it, _)| it.base_offset < header.base_offset) {
+                    output.push(earlier, batch, &pace)?;
+                }
+                output.push(header, batch, &pace)
+            };
+            let copied =
+                starts.zip(ends).try_for_each(|(start, end)| original.for_each_verified(start..end, &mut copy));
+            copied.inspect_err(|_| self.log.context.suspects.add(&self.log, original))?;
+        }
+        patched.try_for_each(|(header, batch)| output.push(header, batch, &pace))?;
+        output.finish()
+    }
+
+    /// Keeps a proven transaction index, because a lost batch can have been a marker. It must know the abort markers of the patches.
+    fn keep_index(&self, new: &Segment, aborted: Option<Vec<AbortedTransaction>>) {
+        let mut aborts =
+            self.batches().filter(|(_, batch)| matches!(read_end_txn(batch), Ok(Some(end)) if !end.committed));
+        let is_known = |offset| aborted.iter().flatten().any(|entry| entry.last_offset == offset);
+        if aborted.is_none() || !aborts.all(|(header, _)| is_known(header.base_offset)) {
+            new.doubt_index();
+        }
+        let entries = aborted.into_iter().flatten().filter(|entry| entry.last_offset < new.next_offset());
+        entries.for_each(|entry| new.append_aborted(entry));
+    }
+
+    /// Saves the bytes of the holes that are not filled completely, because they can contain the last copy of a record.
+    fn save_damaged_bytes(&self, dir: &LogDir) -> Result<Option<PathBuf>, StorageError> {
+        let unfilled = self.patches.iter().filter(|patch| !patch.lost.is_empty() || !patch.wanted.is_empty());
+        let holes = Vec::from_iter(unfilled.map(|patch| &patch.hole).filter(|hole| !hole.positions.is_empty()));
+        let Some(segment) = self.segment.as_ref().filter(|_| !holes.is_empty()) else { return Ok(None) };
+        let saved = dir.create_stray(&self.log, |stray| {
+            let copy = |hole: &&Hole| {
+                segment.copy_to(&stray.join(names::of_offset(hole.offsets.start, names::SAVED)), hole.positions.clone())
+            };
+            // The bytes can be unreadable.
+            let mut errors = holes.iter().filter_map(|hole| copy(hole).err()).map(StorageError::from);
+            errors.find(StorageError::is_disk_full).map_or(Ok(()), Err)
+        });
+        saved.map(Some)
+    }
+
+    fn install(&self, original: Option<Arc<Segment>>, new: &Segment) -> Result<(), CleanError> {
+        let log = &self.log;
+        // The cleaner has not seen the keys of the holes, and has kept the later tombstones only because of that.
+        log.context.lower_cleaned_offsets([(log.id(), new.base_offset())])?;
+        let mut state = log.destage.lock();
+        log.check_not_truncated(self.truncation_count)?;
+        let place = match &self.segment {
+            Some(segment) => log.position_of(std::slice::from_ref(segment)),
+            None => log.missing_start().filter(|hole| *hole == self.patches[0].hole).map(|_| 0..0),
+        };
+        let place = place.filter(|_| !log.is_closed() && !log.is_deleted()).ok_or(CleanError::Canceled)?;
+        if let Some(path) = original.as_ref().map(|it| it.path(names::LOG)) {
+            // Somebody can have deleted the file, which the replacement renames.
+            log.partition_dir
+                .disk
+                .open(&path, OpenMode::ReadWrite)
+                .map_err(|source| StorageError::io(&path, source))?;
+        }
+        let positions = new.size()..new.size();
+        let rest = self.patches.iter().filter(|patch| !patch.wanted.is_empty());
+        let holes = rest.map(|patch| Hole { offsets: patch.wanted.clone(), positions: positions.clone(), crc: None });
+        let sealed = Segment::sealed(log.partition_dir.clone(), new.base_offset(), new.size(), log.end_of(new));
+        sealed.set_findings(Findings { holes: holes.collect(), has_gaps: false, is_complete: true });
+        log.swap_in(&mut state, place.end - original.iter().count()..place.end, new, sealed)?;
+        if let Some(segment) = &self.segment {
+            original.is_none().then(|| segment.end_at(new.base_offset()));
+            log.remove_mark_of_damage(segment.base_offset());
+        }
+        log.retry_rebuilds();
+        Ok(())
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds the holes of a segment: the ranges whose batches are damaged or missing.
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
+
+use super::neighbors::check_within;
+use super::scan::Verified;
+use super::{Segment, SegmentError};
+use crate::files::is_failure;
+
+/// A scan returns to its caller after about this many bytes.
+const STEP_BYTES: u64 = 4 << 20;
+
+/// The damaged or missing batches between two valid ones.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hole {
+    pub(crate) offsets: Range<i64>,
+    /// The damaged bytes in the log file. Empty if the end of the file, or the next segment, is missing.
+    pub(crate) positions: Range<u64>,
+    /// The checksum in the first header, if that is readable.
+    pub(crate) crc: Option<u32>,
+}
+
+/// The result of a check of a segment.
+#[derive(Debug, Default)]
+pub(crate) struct Findings {
+    /// In the order of the file.
+    pub(crate) holes: Vec<Hole>,
+    /// Whether valid batches skip offsets, which only compaction causes.
+    pub(crate) has_gaps: bool,
+    /// Whether the check has read all batches. Otherwise it has only compared the last batch with the next segment.
+    pub(crate) is_complete: bool,
+}
+
+/// A check of the checksums and offsets of all batches, which can pause.
+pub(crate) struct HoleScan {
+    positions: Range<u64>,
+    /// The offsets after the last valid batch.
+    offsets: Range<i64>,
+    log_start: i64,
+    /// Whether the position results from a search after the last hole. A record's value can imitate batches, so they count only if they lead
+    /// to an index entry or to the end.
+    is_guessed: bool,
+    findings: Findings,
+}
+
+impl HoleScan {
+    /// Expects these offsets in the first `size` bytes.
+    pub(crate) fn new(size: u64, offsets: Range<i64>, log_start: i64) -> HoleScan {
+        let findings = Findings { is_complete: true, ..Findings::default() };
+        HoleScan { positions: 0..size, offsets, log_start, is_guessed: false, findings }
+    }
+
+    /// Continues, and returns the number of checked bytes, or 0 at the end. If the file is unreadable twice, its rest is a hole.
+    pub(crate) fn step(&mut self, segment: &Segment) -> Result<u64, SegmentError> {
+        let start = self.positions.start;
+        match self.read(segment).or_else(|_| self.read(segment)) {
+            Err(SegmentError::Io { source, .. }) if is_lasting(&source) => self.add_hole(self.positions.end, None),
+            read => read?,
+        }
+        Ok(self.positions.start - start)
+    }
+
+    pub(crate) fn finish(&mut self) -> Findings {
+        if self.open_hole().is_none() && !self.offsets.is_empty() {
+            self.is_guessed = false;
+            self.add_hole(self.positions.end, None);
+        }
+        std::mem::take(&mut self.findings)
+    }
+
+    fn read(&mut self, segment: &Segment) -> Result<(), SegmentError> {
+        let Range { start, end } = self.positions;
+        if start == end {
+            return Ok(());
+        }
+        let mut batches = Verified::uncached(segment, start, end)?;
+        while self.positions.start < end.min(start + STEP_BYTES) {
+            let position = self.positions.start;
+            self.is_guessed = self.is_guessed && !segment.is_indexed(position)?;
+            match batches.next_bounded()?.and_then(Result::ok).map(|(header, _)| header) {
+                Some(header) if self.fits(&header, &mut batches)? => self.add_batch(header, batches.position()),
+                Some(header) => self.add_hole(batches.position(), Some(header.crc)),
+                None => self.skip_damage(&mut batches)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The checksum does not cover the offsets. A gap is real only if the next batch follows it too.
+    fn fits(&self, header: &BatchHeader, batches: &mut Verified<'_>) -> Result<bool, SegmentError> {
+        let [next] =
+            if header.base_offset > self.offsets.start { batches.valid_at(batches.position())? } else { [None] };
+        let end = next.map_or(i64::MAX, |next| next.base_offset).min(self.offsets.end);
+        Ok(check_within(header, self.offsets.start..end).is_ok())
+    }
+
+    fn add_batch(&mut self, header: BatchHeader, end_position: u64) {
+        let Range { start, end } = self.offsets;
+        match self.open_hole() {
+            // A compressed message of an old format does not show where it starts.
+            Some(hole) if header.following(start) != header => {
+                (hole.offsets.end, hole.positions.end) = (header.next_offset().min(end), end_position);
+            }
+            Some(hole) => hole.offsets.end = header.base_offset,
+            None => self.findings.has_gaps |= header.following(start).base_offset > start.max(self.log_start),
+        }
+        self.findings.has_gaps |= (1..=header.last_offset_delta).contains(&header.records_count);
+        (self.positions.start, self.offsets.start) = (end_position, header.next_offset());
+    }
+
+    fn skip_damage(&mut self, batches: &mut Verified<'_>) -> Result<(), SegmentError> {
+        let crc = BatchHeader::parse(batches.bytes(HEADER_BYTES)?).ok().map(|header| header.crc);
+        let is_guessed = batches.skip_damaged(self.offsets.end)?.is_none();
+        if is_guessed {
+            batches.seek_header()?;
+        }
+        self.add_hole(batches.position(), crc);
+        self.is_guessed |= is_guessed;
+        Ok(())
+    }
+
+    /// Adds the bytes up to a position to a hole, which has all remaining offsets until a valid batch follows.
+    fn add_hole(&mut self, end_position: u64, crc: Option<u32>) {
+        let continues = self.is_guessed || self.open_hole().is_some();
+        let new = Hole { offsets: self.offsets.clone(), positions: self.positions.clone(), crc };
+        let mut hole = self.findings.holes.pop_if(|_| continues).unwrap_or(new);
+        (hole.offsets.end, hole.positions.end) = (self.offsets.end, end_position);
+        (self.offsets.start, self.positions.start) = (hole.offsets.start, end_position);
+        self.findings.holes.push(hole);
+    }
+
+    /// Returns the last hole if no valid batch has followed it yet.
+    fn open_hole(&mut self) -> Option<&mut Hole> {
+        self.findings.holes.last_mut().filter(|hole| hole.offsets.start == self.offsets.start)
+    }
+}
+
+fn is_lasting(error: &io::Error) -> bool {
+    is_failure(error) || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+}
+
+impl Segment {
+    /// Returns the result of the last check, unless the segment was truncated since.
+    pub(crate) fn findings(&self) -> Option<Arc<Findings>> {
+        self.state.read().findings.clone()
+    }
+
+    /// Stores the result of a check. An incomplete one replaces no other.
+    pub(crate) fn set_findings(&self, findings: Findings) {
+        let known = &mut self.state.write().findings;
+        if findings.is_complete || known.is_none() {
+            *known = Some(Arc::new(findings));
+        }
+    }
+
+    /// Ends an inactive segment at the new segment that fills its only hole.
+    pub(crate) fn end_at(&self, offset: i64) {
+        let mut state = self.state.write();
+        (state.next_offset, state.findings) = (offset, Some(Arc::default()));
+    }
+
+    /// Returns the holes with damaged bytes that come last before an offset, and first after it. Reads stay between them.
+    pub(super) fn holes_around(&self, offset: i64) -> [Option<Hole>; 2] {
+        let state = self.state.read();
+        let mut holes = state.findings.iter().flat_map(|found| &found.holes).filter(|hole| !hole.positions.is_empty());
+        let before = holes.clone().rfind(|hole| hole.offsets.end <= offset);
+        [before.cloned(), holes.find(|hole| hole.offsets.start > offset).cloned()]
+    }
+
+    /// Passes the batches between two positions to `on_batch`. Fails at a damaged batch. Bypasses the page cache.
+    pub(crate) fn for_each_verified<E: From<SegmentError>>(
+        &self,
+        Range { start, end }: Range<u64>,
+        mut on_batch: impl FnMut(&BatchHeader, &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if start >= end {
+            return Ok(());
+        }
+        let (mut batches, mut position) = (Verified::uncached(self, start, end)?, start);
+        while let Some(batch) = batches.next_bounded()? {
+            let (header, bytes) = batch.map_err(|fault| self.corrupt(position, fault))?;
+            on_batch(&header, bytes)?;
+            position += bytes.len() as u64;
+        }
+        Ok(())
+    }
+
+    /// Returns the error for a read of a hole.
+    pub(crate) fn refusal(&self, hole: &Hole) -> SegmentError {
+        self.corrupt(hole.positions.start, BatchError::InvalidRecord("the records are damaged or missing"))
+    }
+
+    fn is_indexed(&self, position: u64) -> Result<bool, SegmentError> {
+        let entry = self.offset_floor(|entry| u64::from(entry.position) <= position)?;
+        Ok(entry.is_some_and(|entry| u64::from(entry.position) == position))
+    }
+}

@@ -1,0 +1,293 @@
+//! Replicas find their holes, and fill them from each other.
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use host::sim::{SeededRandom, SimDisk};
+use host::{Disk, OpenMode};
+use protocol::compression::Compression;
+use protocol::records::{BatchBuilder, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
+use storage::{Log, LogConfig, LogDir, Offer, ReadLimit, ReadRequest, Scan, StorageError};
+
+use crate::support::*;
+
+const EPOCH: i32 = 1;
+
+struct Replica {
+    disk: SimDisk,
+    dir: Arc<LogDir>,
+    log: Arc<Log>,
+}
+
+impl Replica {
+    fn open(disk: SimDisk) -> Replica {
+        let (dir, _) = open(&disk, disk.changes()).expect("the disk works");
+        let log = dir.create_log(&id("t", 0), small_segments()).expect("the disk works");
+        log.become_follower(EPOCH).expect("the log has no role");
+        log.raise_high_watermark(log.log_end_offset());
+        Replica { disk, dir, log }
+    }
+
+    fn with(batches: &[Bytes]) -> Replica {
+        let replica = Replica::open(SimDisk::new());
+        for batch in batches {
+            replica.log.append_fetched(batch.clone(), EPOCH).expect("it follows").wait().expect("the disk works");
+        }
+        replica.restart(|_| {})
+    }
+
+    fn restart(self, meanwhile: impl FnOnce(&Replica)) -> Replica {
+        self.dir.close().expect("the disk works");
+        meanwhile(&self);
+        Replica::open(self.disk)
+    }
+
+    fn crash(self, seed: u64) -> Replica {
+        self.disk.lose_power(&SeededRandom::new(seed));
+        drop((self.dir, self.log));
+        Replica::open(self.disk)
+    }
+
+    fn segments(&self) -> Vec<PathBuf> {
+        self.disk.files("t-0/").into_iter().filter(|path| path.extension().is_some_and(|it| it == "log")).collect()
+    }
+
+    fn remove(&self, segments: Range<usize>) {
+        self.segments()[segments].iter().for_each(|path| self.disk.remove_file(path).expect("it exists"));
+        self.disk.sync_dir(self.log.dir()).expect("the disk works");
+    }
+
+    /// Flips two bits in each of these bytes of a stored batch.
+    fn damage(&self, batch: &[u8], bytes: Range<usize>) {
+        let find = |path: PathBuf| {
+            let content = storage::files::load_whole(&self.disk, &path).ok()??;
+            Some((content.windows(batch.len()).position(|window| window == batch)?, path))
+        };
+        let (position, path) = self.segments().into_iter().find_map(find).expect("a segment has the batch");
+        for bit in bytes.flat_map(|byte| [1, 4].map(|bit| (position + byte) as u64 * 8 + bit)) {
+            self.disk.flip_bit(&path, bit).expect("it exists");
+        }
+    }
+
+    fn scan(&self) -> Vec<(i64, i64)> {
+        self.log.scans().into_iter().for_each(finish);
+        self.holes()
+    }
+
+    fn scan_suspects(&self) -> Vec<(i64, i64)> {
+        self.dir.check_repeated_reads(u64::MAX);
+        std::iter::from_fn(|| self.dir.next_suspect()).for_each(finish);
+        self.holes()
+    }
+
+    fn holes(&self) -> Vec<(i64, i64)> {
+        self.log.holes().into_iter().map(|hole| (hole.start, hole.end)).collect()
+    }
+
+    /// Gives up the offsets that no source has.
+    fn repair(&self, sources: &[&Replica]) -> Result<(), StorageError> {
+        for mut repair in self.log.repairs() {
+            'offsets: while let Some(offset) = repair.wanted() {
+                let mut lost_below = i64::MAX;
+                for source in sources {
+                    lost_below = lost_below.min(repair.offer(&source.log.offer(offset)?, false));
+                    if repair.wanted() != Some(offset) {
+                        continue 'offsets;
+                    }
+                }
+                assert!(lost_below > offset);
+                repair.lose_below(lost_below);
+            }
+            repair.accept_loss(&repair.lost());
+            repair.apply(&self.dir)?;
+        }
+        Ok(())
+    }
+
+    fn stored(&self) -> Vec<Bytes> {
+        read_all(&self.log, self.log.log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
+    }
+
+    fn compacted(self) -> Replica {
+        self.log.update_config(LogConfig { compacted: true, ..small_segments() });
+        self
+    }
+}
+
+fn finish(mut scan: Scan) {
+    while scan.step().expect("the disk works") > 0 {}
+}
+
+fn at(offset: i64, batch: Bytes) -> Bytes {
+    let mut batch = BytesMut::from(batch);
+    set_base_offset_and_epoch(&mut batch, offset, EPOCH);
+    batch.freeze()
+}
+
+/// Returns four segments of batches with one record each.
+fn batches() -> Vec<Bytes> {
+    (0..160).map(|offset| at(offset, batch(offset as u64, 1, 100))).collect()
+}
+
+/// Adds a transaction that starts at offset 5, and is aborted at this offset.
+fn with_abort_at(offset: usize) -> Vec<Bytes> {
+    let (mut batches, first) = (batches(), BatchBuilder::new(0, Compression::None).producer(9, 0, 0).transactional());
+    batches[5] = at(5, first.append(NOW_MS, None, Some(b"aborted"), &[]).build());
+    batches[offset] = at(offset as i64, end_txn_marker(NOW_MS, 9, 0, false, 0));
+    batches
+}
+
+fn from(offset: i64) -> ReadRequest {
+    ReadRequest { offset, max_bytes: 4_000, min_one_batch: true, up_to: ReadLimit::LastStable }
+}
+
+#[sim::test]
+fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
+    let batches = batches();
+    for seed in seeds("REPAIRS", 30) {
+        let (random, replicas) = (SeededRandom::new(seed), [(); 3].map(|()| Replica::with(&batches)));
+        let first = random.below(20) as usize;
+        for (number, batch) in batches.iter().skip(first).step_by(5 + random.below(20) as usize).enumerate() {
+            // No checksum covers the leader epoch.
+            let start = Some(random.below(70) as usize).filter(|byte| !(12..16).contains(byte)).unwrap_or(7);
+            replicas[number % 3].damage(batch, start..start + (1 << random.below(6)));
+        }
+        assert!(replicas.iter().all(|replica| !replica.scan().is_empty()), "seed {seed}");
+        for index in 0..3 {
+            replicas[index].repair(&[&replicas[(index + 1) % 3], &replicas[(index + 2) % 3]]).unwrap();
+        }
+        for replica in replicas {
+            assert!(replica.holes().is_empty() && replica.stored() == batches, "seed {seed}");
+            assert!(replica.crash(seed).stored() == batches, "seed {seed}");
+        }
+    }
+}
+
+#[sim::test]
+fn repeated_reads_reveal_a_hole_which_reads_then_refuse_also_after_a_restart() {
+    let (batches, replica) = (batches(), Replica::with(&batches()));
+    replica.damage(&batches[7], 80..90);
+    for expected in [&[][..], &[], &[(7, 8)]] {
+        replica.log.read(from(0)).unwrap();
+        assert_eq!(replica.scan_suspects(), expected);
+    }
+    assert_eq!(bytes_of(replica.log.read(from(0)).unwrap().data).unwrap(), batches[..7].concat());
+    assert!(replica.log.read(from(7)).is_err());
+    assert_eq!(read_all(&replica.log, 8).len(), 152);
+    assert_eq!(replica.restart(|_| {}).scan_suspects(), [(7, 8)]);
+}
+
+#[sim::test]
+fn a_power_failure_at_any_step_of_a_repair_loses_nothing() {
+    let (batches, source) = (batches(), Replica::with(&batches()));
+    for step in 0.. {
+        let replica = Replica::with(&batches).restart(|it| [2..3, 0..1].into_iter().for_each(|gone| it.remove(gone)));
+        replica.damage(&batches[150], 80..90);
+        assert_eq!(replica.scan().len(), 3);
+        replica.disk.cut_power_after(step, 100);
+        let is_complete = replica.repair(&[&source]).is_ok() && !replica.disk.is_off();
+        let replica = replica.crash(step);
+        assert!(replica.scan().is_empty() || !is_complete);
+        replica.repair(&[&source]).unwrap();
+        assert!(replica.stored() == batches, "step {step}");
+        if is_complete {
+            break;
+        }
+    }
+}
+
+#[sim::test]
+fn no_reader_skips_a_missing_segment_or_gets_the_records_that_its_marker_aborts() {
+    let batches = with_abort_at(60);
+    let replica = Replica::with(&batches).restart(|it| it.remove(1..3));
+    assert!(replica.log.read_with_aborted(from(5)).is_err() && replica.log.read(from(60)).is_err());
+    assert_eq!(replica.scan_suspects().len(), 1);
+    replica.repair(&[&Replica::with(&batches)]).unwrap();
+    assert!(replica.stored() == batches);
+    assert_eq!(replica.log.read_with_aborted(from(5)).unwrap().1.len(), 1);
+}
+
+#[sim::test]
+fn files_that_are_deleted_or_shortened_under_a_running_broker_return() {
+    let replica = Replica::with(&batches());
+    replica.disk.open(&replica.segments()[0], OpenMode::Existing).unwrap().set_len(1_000).unwrap();
+    replica.remove(2..3);
+    assert_eq!(replica.scan().len(), 2);
+    replica.repair(&[&Replica::with(&batches())]).unwrap();
+    assert!(replica.stored() == batches());
+}
+
+#[sim::test]
+fn missing_first_segments_raise_the_log_start_only_as_far_as_no_replica_has_them() {
+    let [replica, single] = [(); 2].map(|()| Replica::with(&batches()).restart(|it| it.remove(0..2)));
+    let source = Replica::with(&batches());
+    source.log.advance_log_start(10).unwrap();
+    assert_eq!((replica.log.log_start_offset(), replica.log.read(from(0)).is_err()), (0, true));
+    (0..2).try_for_each(|_| replica.repair(&[&source])).unwrap();
+    assert!(replica.stored() == batches()[10..]);
+    single.log.become_leader(2).unwrap();
+    assert!(single.log.log_start_offset() > 90 && single.holes().is_empty());
+}
+
+#[sim::test]
+fn an_accepted_loss_keeps_the_damaged_bytes_and_the_abort_and_a_follower_can_copy_the_log() {
+    let batches = with_abort_at(8);
+    let [replica, other] = [(); 2].map(|()| Replica::with(&batches));
+    batches[6..11].iter().for_each(|batch| replica.damage(batch, 0..70));
+    batches[7..12].iter().for_each(|batch| other.damage(batch, 65..70));
+    assert_eq!([replica.scan(), other.scan()], [[(6, 11)], [(7, 12)]]);
+    replica.repair(&[&other]).unwrap();
+    other.repair(&[&replica]).unwrap();
+    let stored = replica.stored();
+    assert!(stored[..7] == batches[..7] && stored[10..] == batches[11..] && stored == other.stored());
+    assert!(read_end_txn(&stored[8]).unwrap().is_some() && header(&stored[9]).records_count == 0);
+    assert_eq!(replica.disk.files(".saved").len(), 1);
+    for replica in [replica.crash(1), Replica::with(&stored)] {
+        assert_eq!((replica.scan().len(), replica.log.aborted_transactions(0, 160).unwrap().len()), (0, 1));
+    }
+}
+
+#[sim::test]
+fn a_batch_inside_a_value_is_not_taken_for_a_record() {
+    let (mut batches, forged) = (batches(), at(7, batch(999, 1, 10)));
+    batches[7] = at(7, BatchBuilder::new(0, Compression::None).append(NOW_MS, None, Some(&forged), &[]).build());
+    let replica = Replica::with(&batches);
+    replica.damage(&batches[7], 0..30);
+    assert_eq!(replica.scan(), [(7, 8)]);
+}
+
+#[sim::test]
+fn a_compacted_log_takes_only_the_batch_that_it_had() {
+    let own = Vec::from_iter(batches().into_iter().step_by(2));
+    let (replica, source) = (Replica::with(&own).compacted(), Replica::with(&batches()));
+    assert_eq!(replica.scan(), []);
+    replica.damage(&own[3], 80..90);
+    replica.scan();
+    replica.repair(&[&source]).unwrap();
+    assert!(replica.stored() == own);
+    // Without its header, nothing shows which of the source's records the log had.
+    replica.damage(&own[3], 0..30);
+    replica.scan();
+    replica.repair(&[&source]).unwrap();
+    assert_eq!(replica.holes(), [(5, 8)]);
+}
+
+#[sim::test]
+fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_deletion() {
+    let changes: [fn(&Arc<Log>); 2] =
+        [|log| log.truncate(3, EPOCH).unwrap(), |log| log.advance_log_start(100).unwrap()];
+    for (change, kept) in changes.into_iter().zip([0..3, 100..160]) {
+        let (batches, replica) = (batches(), Replica::with(&batches()));
+        replica.damage(&batches[7], 80..90);
+        replica.scan();
+        let (mut repair, mut diverged) = (replica.log.repairs().remove(0), batches[7].to_vec());
+        set_base_offset_and_epoch(&mut diverged, 7, 0);
+        assert_eq!(repair.offer(&Offer::Batches(diverged.into()), false), 7);
+        assert_eq!(repair.offer(&Offer::Batches(batches[7].clone()), false), 8);
+        change(&replica.log);
+        assert_eq!(repair.apply(&replica.dir).unwrap(), storage::Applied::Postponed);
+        assert!(replica.holes().is_empty() && replica.stored() == batches[kept]);
+    }
+}

@@ -1,0 +1,80 @@
+//! The output of `yeoul scrub` (pure).
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use diagnostics::advice::{Command, printable};
+use diagnostics::{DamagedReplica, RepairState};
+use yeoul_tools::terminal::columns::aligned;
+use yeoul_tools::terminal::units::{counted, size};
+
+use super::Summary;
+
+/// The ranges of offsets that a line names.
+const RANGES_MAX: usize = 5;
+
+pub fn progress(summary: &Summary) -> String {
+    let damaged =
+        counted(summary.damaged.iter().filter(|replica| !replica.state.is_whole()).count(), "damaged replica");
+    match summary.unchecked_bytes {
+        Some(bytes) => format!("Checking: {} left, {damaged} so far.", size(bytes)),
+        None => format!("Waiting for the repair of {damaged}."),
+    }
+}
+
+/// Formats the findings, and the next step for each one. `connection` has the words that connect a command to the cluster.
+pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> String {
+    let replicas = counted(summary.replicas, "replica");
+    let mut text = match summary.unchecked_bytes {
+        Some(_) => progress(summary),
+        None if is_status => format!("No requested check of {replicas} is running."),
+        None => format!("Checked {replicas}."),
+    };
+    if summary.damaged.is_empty() {
+        text += " The brokers have found no damage.\n";
+    } else {
+        text += " These are damaged, or were during the last day:\n\n";
+        text += &aligned(["BROKER", "TOPIC", "PARTITION", "OFFSETS", "STATE"], summary.damaged.iter().map(row));
+        text += "\nCheck the disks of these brokers.\n";
+    }
+    for DamagedReplica { broker, topic, partition, obstacle, .. } in &summary.damaged {
+        let line = |obstacle| printable(&format!("{topic}-{partition} on broker {broker}: {obstacle}.")) + "\n";
+        text.extend(obstacle.iter().map(line));
+    }
+    let lost = summary.damaged.iter().filter(|replica| replica.state == RepairState::Lost);
+    for ((topic, partition), lost) in BTreeMap::from_iter(lost.map(|it| ((&it.topic, it.partition), &it.lost))) {
+        let accept = Command::new("scrub", connection).option("--topic", topic).option("--partition", partition);
+        text += &format!(
+            "No replica of {}-{partition} has the offsets {}, so consumers stop there. To give these records up, run:\n  {}\n",
+            printable(topic),
+            offsets(lost),
+            accept.flag("--accept-data-loss")
+        );
+    }
+    let omission =
+        |(broker, reason)| format!("This omits replicas of broker {broker}, because {reason}. See `yeoul status`.\n");
+    text.extend(summary.omitted.iter().map(omission));
+    text
+}
+
+fn row(replica: &DamagedReplica) -> Vec<String> {
+    let state = match replica.state {
+        RepairState::Repaired => "repaired".to_owned(),
+        RepairState::Accepted => format!("gave up {}", offsets(&replica.lost)),
+        RepairState::Repairing => "repairing".to_owned(),
+        RepairState::Waiting => "waiting".to_owned(),
+        RepairState::Lost => "no copy".to_owned(),
+    };
+    let (broker, partition) = (replica.broker.to_string(), replica.partition.to_string());
+    vec![broker, printable(&replica.topic), partition, offsets(&replica.holes), state]
+}
+
+/// Returns a list such as `5,7-9`.
+fn offsets(ranges: &[Range<i64>]) -> String {
+    let one = |range: &Range<i64>| match range.end.saturating_sub(1) {
+        last if last == range.start => last.to_string(),
+        last => format!("{}-{last}", range.start),
+    };
+    let more = (ranges.len() > RANGES_MAX).then(|| "…".to_owned());
+    Vec::from_iter(ranges.iter().take(RANGES_MAX).map(one).chain(more)).join(",")
+}

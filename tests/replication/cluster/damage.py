@@ -1,0 +1,92 @@
+"""Disks damage stored records, and the replicas repair each other."""
+
+import json
+import shlex
+import shutil
+import subprocess
+
+from tests.harness.checks import check, same
+from tests.harness.clusters import SECONDS_MAX
+from tests.replication.cluster.topics import Topic, expect
+from tests.replication.cluster.voters import expect_exit, yeoul
+
+# A full index ends a segment after a few batches.
+SMALL_SEGMENTS = {"segment.index.bytes": 60, "index.interval.bytes": 1, "min.insync.replicas": 2}
+VALUES = [f"value-{number:02}" for number in range(30)]
+HEADER_BYTES = 61
+
+
+def segments(node, topic):
+    return sorted((node.data / f"{topic.name}-0").glob("*.log"))
+
+
+def damage(node, topic, offset, bytes_before=0):
+    """Overwrites the value of a record with zeros, and some bytes before it."""
+    value = VALUES[offset].encode()
+    (path,) = [path for path in segments(node, topic) if value in path.read_bytes()]
+    with open(path, "r+b") as segment:
+        segment.seek(segment.read().index(value) - bytes_before)
+        segment.write(bytes(bytes_before + len(value)))
+
+
+def stored(cluster, name, configs=None):
+    """Returns a topic with all values in the segments of the stopped brokers."""
+    topic = Topic(cluster, name, [1, 2, 3], SMALL_SEGMENTS | (configs or {}))
+    for value in VALUES:
+        topic.write(value, key=value)
+    for node in reversed(cluster.brokers):
+        node.stop()
+    return topic
+
+
+def scrub(topic, *flags):
+    return yeoul("scrub", "--bootstrap-server", topic.cluster.bootstrap, "--topic", topic.name, *flags)
+
+
+def damaged_leader(cluster):
+    """a leader repairs a damaged batch and missing segments without an operator, when an empty follower needs them"""
+    topic = stored(cluster, "rotten")
+    damage(cluster[1], topic, 28)
+    for path in segments(cluster[1], topic)[0:3:2]:
+        path.unlink()
+    shutil.rmtree(cluster[3].data / "rotten-0")
+    cluster.start(1)
+    cluster.start()
+    topic.wait_for(leader=1, isr={1, 2, 3})
+    topic.check_values(VALUES)
+
+
+def damage_everywhere(cluster):
+    """yeoul scrub repairs different damage on all replicas, and gives up only the record that none has"""
+    topic = stored(cluster, "everywhere")
+    for node in cluster.brokers:
+        damage(node, topic, node.id, HEADER_BYTES)
+        damage(node, topic, 20)
+    cluster.start(1, 2)
+    expect_exit(scrub(topic, "--accept-data-loss"), 1, "Broker 3 may have the last copy")
+    cluster.start().wait_until_in_sync()
+    scrub(topic)
+    cluster.until(lambda: scrub(topic, "--status")[1].count("no copy") == 3, "all replicas know the loss")
+    expect(topic.fetch(topic.leader(), 20), "KAFKA_STORAGE_ERROR")
+    expect_exit(yeoul("status", "--bootstrap-server", cluster.bootstrap), 1, "that no replica can repair")
+    advice = scrub(topic, "--status")[1].splitlines()[-1]
+    expect_exit(yeoul(*shlex.split(advice)[1:]), 0, "gave up 20")
+    kcat = ["kcat", "-Ceq", "-b", cluster.bootstrap, "-t", topic.name, "-X", "check.crcs=true"]
+    same(subprocess.run(kcat, capture_output=True, text=True, timeout=SECONDS_MAX).stdout.split(), VALUES[:20] + VALUES[21:])
+
+
+def compacted_leader(cluster):
+    """the leader of a compacted partition with a missing segment hands over, and copies its log again"""
+    topic = stored(cluster, "table", {"cleanup.policy": "compact"})
+    segments(cluster[1], topic)[0].unlink()
+    cluster.start(1)
+    cluster.start()
+    cluster.until(lambda: scrub(topic)[0] == 0, "the replica is whole")
+    report = json.loads(scrub(topic, "--status", "--output", "json")[1])
+    same([(it["broker"], it["state"]) for it in report["damaged"]], [(1, "repaired")])
+    check(topic.leader().id != 1, "the damaged replica still leads")
+    topic.restore_preferred_leader()
+    topic.check_values(VALUES)
+
+
+SCENARIOS = [damaged_leader, damage_everywhere, compacted_leader]
