@@ -371,3 +371,42 @@ tests:
             exp_annotations:
               summary: "a:9095 has not completed its start after 10 minutes"
               description: "It probably waits for controllers, and its log names them. A controller with an empty disk does not vote meanwhile."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_damaged_replicas{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulReplicaIsDamaged, eval_time: 14m}
+      - alertname: YeoulReplicaIsDamaged
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 has damaged records that wait for their repair"
+              description: "`yeoul scrub --status` says what the repair waits for."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_irreparable_replicas{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulRecordsAreIrreparable, eval_time: 9m}
+      - alertname: YeoulRecordsAreIrreparable
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 has damaged records that no replica can repair"
+              description: "Consumers stop there. `yeoul scrub --status` names the offsets and the next step."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_repaired_replicas{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulRecordsWereDamaged, eval_time: 9m}
+      - alertname: YeoulRecordsWereDamaged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 had damaged records during the last day"
+              description: "Check its disks, and run `yeoul scrub`."

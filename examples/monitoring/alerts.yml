@@ -110,6 +110,28 @@ groups:
           summary: "{{ $labels.instance }} has truncated committed records"
           description: "It keeps a copy for 7 days. `yeoul status` names the directory."
 
+      - alert: YeoulReplicaIsDamaged
+        expr: yeoul_damaged_replicas > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records that wait for their repair"
+          description: "`yeoul scrub --status` says what the repair waits for."
+
+      - alert: YeoulRecordsAreIrreparable
+        expr: yeoul_irreparable_replicas > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records that no replica can repair"
+          description: "Consumers stop there. `yeoul scrub --status` names the offsets and the next step."
+
+      - alert: YeoulRecordsWereDamaged
+        expr: yeoul_repaired_replicas > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} had damaged records during the last day"
+          description: "Check its disks, and run `yeoul scrub`."
+
       - alert: YeoulFollowerIsSlow
         expr: sum by (job) (yeoul_slow_followers) > 0
         for: 1m
