@@ -134,7 +134,7 @@ impl Cleaner {
         let mut state = self.state.lock();
         let is_free = |id: &TopicIdPartition| !state.in_progress.contains(id) && !state.uncleanable.contains(id);
         let logs = self.dirs.iter().flat_map(|dir| {
-            let cleanable = |log: &Arc<Log>| log.is_cleanable() && is_free(log.id());
+            let cleanable = |log: &Arc<Log>| log.is_cleanable() && !log.is_rewriting() && is_free(log.id());
             let is_online = dir.failure().is_none();
             let logs = if is_online { dir.logs() } else { Vec::new() };
             logs.into_iter().filter(cleanable).map(move |log| (dir, log))

@@ -147,11 +147,16 @@ impl Log {
         self.swap_in(&mut state, position, cleaned, sealed)
     }
 
-    /// Runs work that writes `.cleaned` files, unless other such work is running.
+    /// Runs work that writes `.cleaned` files, unless other such work is running. After a failed replacement, no such work follows,
+    /// because the next start needs its files.
     pub(crate) fn rewriting<T>(&self, work: impl FnOnce() -> Result<T, CleanError>) -> Result<T, CleanError> {
         let result = self.backlog.rewrite.enter().then(work).ok_or(CleanError::Canceled)?;
-        self.backlog.rewrite.set(false);
+        self.backlog.rewrite.set(matches!(result, Err(CleanError::Replace(_))));
         result
+    }
+
+    pub(crate) fn is_rewriting(&self) -> bool {
+        self.backlog.rewrite.get()
     }
 
     /// Replaces the segments at some positions of the list, which can be none, with the files of `cleaned`. Readers then use `sealed`.

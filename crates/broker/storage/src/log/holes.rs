@@ -71,7 +71,8 @@ impl Log {
         if self.position_of(std::slice::from_ref(segment)).is_none() || self.is_deleted() || self.is_closed() {
             return;
         }
-        if state.segment_cuts != segment_cuts {
+        let is_filled = findings.holes.last().is_some_and(|hole| hole.offsets.end > self.end_of(segment));
+        if state.segment_cuts != segment_cuts || is_filled {
             return self.context.suspects.add(self, segment);
         }
         segment.set_findings(findings);
@@ -163,6 +164,12 @@ impl Log {
     /// Asks for a [check](crate::LogDir::next_suspect) of the segment with this offset, because a reader has met damage. Never blocks.
     pub fn suspect(&self, offset: i64) {
         self.segment_holding(offset).inspect(|segment| self.context.suspects.add(self, segment));
+    }
+
+    pub(super) fn suspect_after(&self, error: &SegmentError, segment: &Segment) {
+        if error.is_damage() {
+            self.context.suspects.add(self, segment);
+        }
     }
 
     /// Asks for a check of the segments that had holes before the start, or that follow missing segments.

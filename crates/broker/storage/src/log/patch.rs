@@ -8,17 +8,19 @@ use protocol::records::{
     BatchBuilder, BatchHeader, Batches, empty_batch, end_txn_marker, set_base_offset_and_epoch, verify,
 };
 
-use crate::AbortedTransaction;
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::segment::Hole;
+use crate::{AbortedTransaction, ProducerEntry};
 
 /// What a replica has at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Offer {
     /// Whole batches, from the first one that ends at or after the offset.
     Batches(Bytes),
-    /// The replica has no records from the offset up to this one: they are damaged, deleted, or not copied yet.
+    /// The replica has no records from the offset up to this one: they are deleted, or not copied yet.
     LacksBelow(i64),
+    /// The replica has a hole from the offset up to this one.
+    DamagedBelow(i64),
 }
 
 /// The replacement of a hole.
@@ -86,14 +88,19 @@ impl Patch {
 
     /// Fills the lost offsets with empty batches, as compaction leaves them, so that consumers and followers pass them. Restores the markers
     /// of the `aborted` transactions, because a follower would otherwise expose their records.
-    pub(super) fn fill_lost(&mut self, epochs: &LeaderEpochs, aborted: &[AbortedTransaction]) {
+    pub(super) fn fill_lost(
+        &mut self,
+        epochs: &LeaderEpochs,
+        aborted: &[AbortedTransaction],
+        producers: &[ProducerEntry],
+    ) {
         for Range { mut start, end } in self.lost.clone() {
             while start < end {
                 let abort = aborted.iter().find(|abort| abort.last_offset >= start);
                 let next_epoch = epochs.entries().iter().map(|epoch| epoch.start_offset).find(|offset| *offset > start);
                 let limit = next_epoch.into_iter().chain(abort.map(|abort| abort.last_offset)).fold(end, i64::min);
                 let mut batch = BytesMut::from(match abort.filter(|_| limit == start) {
-                    Some(abort) => end_txn_marker(0, abort.producer_id, 0, false, 0),
+                    Some(abort) => abort_marker(abort.producer_id, producers),
                     None => without_records(limit - start),
                 });
                 set_base_offset_and_epoch(&mut batch, start, epochs.epoch_at(start).unwrap_or(-1));
@@ -109,6 +116,14 @@ impl Patch {
 /// Returns the batches before the first damaged one.
 pub(super) fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
     Batches::new(records).map_while(|batch| batch.ok().filter(|(_, bytes)| verify(bytes).is_ok()))
+}
+
+/// The marker has the producer's current epochs, so that a replica that copies it still fences the older ones.
+fn abort_marker(producer_id: i64, producers: &[ProducerEntry]) -> Bytes {
+    let known = producers.iter().find(|known| known.producer_id == producer_id);
+    let (timestamp, epoch, coordinator_epoch) =
+        known.map_or((0, 0, 0), |it| (it.timestamp, it.producer_epoch, it.coordinator_epoch));
+    end_txn_marker(timestamp, producer_id, epoch, false, coordinator_epoch)
 }
 
 /// Builds a batch that uses up to this many offsets.

@@ -118,9 +118,11 @@ impl Log {
         let mut segment = self.segment_holding(request.offset);
         while let Some(current) = segment {
             let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit);
-            if let Some(range) = range.inspect_err(|_| self.context.suspects.add(self, &current))? {
+            if let Some(range) = range.inspect_err(|error| self.suspect_after(error, &current))? {
                 let SegmentRange { position, len, end_offset, .. } = range;
-                self.context.suspects.note_read(self, &current, position..position + len as u64);
+                if current.is_read_again(position) {
+                    self.context.suspects.add_repeated(self, &current, position..position + len as u64);
+                }
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
                 return Ok(Some(SliceData::File { file, position, len, end_offset, cold_reads }));
             }
@@ -128,6 +130,7 @@ impl Log {
                 return Ok(Some(SliceData::Empty));
             }
             segment = self.segment_after(&current);
+            segment.iter().try_for_each(|next| next.check_start())?;
         }
         Ok(None)
     }

@@ -27,6 +27,8 @@ pub struct Repair {
     segment: Option<Arc<Segment>>,
     patches: Vec<Patch>,
     is_compacted: bool,
+    /// Whether the hole is before the first segment, and no replica has damaged bytes of its first records.
+    may_be_deleted: bool,
     /// Whether an operator has given up offsets of these holes.
     accepts_loss: bool,
     truncation_count: u64,
@@ -51,6 +53,7 @@ impl Log {
             is_compacted: self.may_be_compacted()
                 || segment.iter().filter_map(|it| it.findings()).any(|it| it.has_gaps),
             accepts_loss: false,
+            may_be_deleted: segment.is_none(),
             segment,
             truncation_count,
         };
@@ -65,9 +68,12 @@ impl Log {
     pub fn offer(&self, offset: i64) -> Result<Offer, StorageError> {
         self.check_not_truncating()?;
         let end = self.acknowledged_end();
-        let mut lacking = [i64::MIN..self.log_start_offset(), end..i64::MAX].into_iter().chain(self.holes());
-        if let Some(lacking) = lacking.find(|lacking| lacking.contains(&offset)) {
-            return Ok(Offer::LacksBelow(lacking.end));
+        let start = self.missing_start().map_or(self.log_start_offset(), |hole| hole.offsets.end);
+        if !(start..end).contains(&offset) {
+            return Ok(Offer::LacksBelow(if offset < start { start } else { i64::MAX }));
+        }
+        if let Some(hole) = self.holes().iter().find(|hole| hole.contains(&offset)) {
+            return Ok(Offer::DamagedBelow(hole.end));
         }
         let run = self.read_whole_run(offset, end)?.unwrap_or_default();
         let size: usize = verified(&run).map(|(_, batch)| batch.len()).sum();
@@ -97,6 +103,10 @@ impl Repair {
             (Offer::Batches(records), Some(patch)) => patch.take(records, self.is_compacted, belongs),
             (Offer::Batches(_), None) => i64::MIN,
             (Offer::LacksBelow(offset), _) => *offset,
+            (Offer::DamagedBelow(offset), patch) => {
+                self.may_be_deleted &= patch.is_none_or(|patch| !patch.batches.is_empty());
+                *offset
+            }
         }
     }
 
@@ -132,7 +142,7 @@ impl Repair {
 
     /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.
     fn new_log_start(&self) -> Option<i64> {
-        let patch = self.patches.first().filter(|_| self.segment.is_none())?;
+        let patch = self.patches.first().filter(|_| self.may_be_deleted)?;
         let first = patch.batches.first().map_or(patch.wanted.start, |(header, _)| header.base_offset);
         let deleted = patch.lost.first().map(|lost| lost.end).filter(|end| *end <= first);
         deleted.or(patch.batches.is_empty().then_some(first))
@@ -209,11 +219,12 @@ impl Repair {
     }
 
     fn complete_patches(&mut self, aborted: &[AbortedTransaction]) {
+        let producers = self.log.producers();
         for patch in &mut self.patches {
             if let Some(original) = patch.original_batches().filter(|_| self.is_compacted) {
                 patch.batches = original.to_vec();
             }
-            patch.fill_lost(&self.log.epochs.read(), aborted);
+            patch.fill_lost(&self.log.epochs.read(), aborted, &producers);
         }
     }
 
@@ -241,7 +252,10 @@ impl Repair {
             };
             let copied =
                 starts.zip(ends).try_for_each(|(start, end)| original.for_each_verified(start..end, &mut copy));
-            copied.inspect_err(|_| self.log.context.suspects.add(&self.log, original))?;
+            if let Err(CleanError::Storage(StorageError::Segment(error))) = &copied {
+                self.log.suspect_after(error, original);
+            }
+            copied?;
         }
         patched.try_for_each(|(header, batch)| output.push(header, batch, &pace))?;
         output.finish()
@@ -268,9 +282,15 @@ impl Repair {
             let copy = |hole: &&Hole| {
                 segment.copy_to(&stray.join(names::of_offset(hole.offsets.start, names::SAVED)), hole.positions.clone())
             };
-            // The bytes can be unreadable.
-            let mut errors = holes.iter().filter_map(|hole| copy(hole).err()).map(StorageError::from);
-            errors.find(StorageError::is_disk_full).map_or(Ok(()), Err)
+            let (disk, path) = (&self.log.partition_dir.disk, segment.path(names::LOG));
+            if holes.iter().try_for_each(copy).is_ok() || !disk.exists(&path) {
+                return Ok(());
+            }
+            // A copy ends at the first unreadable byte.
+            let whole = stray.join(format!("whole{}", names::SAVED));
+            disk.hard_link(&path, &whole)
+                .and_then(|()| disk.sync_dir(stray))
+                .map_err(|source| StorageError::io(&whole, source))
         });
         saved.map(Some)
     }

@@ -208,6 +208,11 @@ impl Log {
             self.offsets.truncate(&state, offset);
             self.truncate_tail(offset);
             state.segment_cuts += 1;
+            // The truncation makes the segment forget its holes.
+            if self.segment_holding(offset).and_then(|cut| cut.findings()).is_some_and(|found| !found.holes.is_empty())
+            {
+                self.suspect(offset);
+            }
             state.dir_unsynced |= self.truncate_snapshots(&mut state, offset)?;
             self.truncate_segments(&mut state, offset)?;
             // An earlier attempt can have failed in its flush. Its removed records must not return beside new ones in the journal.

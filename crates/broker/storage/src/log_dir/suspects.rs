@@ -14,10 +14,8 @@ use crate::TopicPartition;
 use crate::log::{Log, Scan};
 use crate::segment::{Segment, SegmentError};
 
-/// The number of recent reads of segment files that the directory remembers.
-const READS_MAX: usize = 1024;
-/// A range needs a check when it is read for this time.
-const REPETITIONS: usize = 3;
+/// Further repeated reads get no check while this many wait for one.
+const REPEATED_MAX: usize = 1024;
 
 #[derive(Default)]
 pub(crate) struct Suspects(Mutex<Signs>);
@@ -26,8 +24,6 @@ pub(crate) struct Suspects(Mutex<Signs>);
 struct Signs {
     /// The segments in which a reader has met damage, with their base offsets.
     segments: BTreeSet<(TopicPartition, i64)>,
-    /// The segment and the position of each recent read.
-    reads: VecDeque<(Weak<Segment>, u64)>,
     /// At most one repeated read for each segment, from the oldest on.
     repeated: VecDeque<(TopicPartition, Weak<Segment>, Range<u64>)>,
 }
@@ -37,15 +33,9 @@ impl Suspects {
         self.0.lock().segments.insert((log.id().topic_partition(), segment.base_offset()));
     }
 
-    pub(crate) fn note_read(&self, log: &Log, segment: &Arc<Segment>, positions: Range<u64>) {
-        let (Signs { reads, repeated, .. }, segment) = (&mut *self.0.lock(), Arc::downgrade(segment));
-        reads.truncate(READS_MAX - 1);
-        reads.push_front((segment.clone(), positions.start));
-        let count = reads.iter().filter(|(read, start)| *start == positions.start && read.ptr_eq(&segment)).count();
-        if count >= REPETITIONS
-            && repeated.len() < READS_MAX
-            && repeated.iter().all(|(_, read, _)| !read.ptr_eq(&segment))
-        {
+    pub(crate) fn add_repeated(&self, log: &Log, segment: &Arc<Segment>, positions: Range<u64>) {
+        let (repeated, segment) = (&mut self.0.lock().repeated, Arc::downgrade(segment));
+        if repeated.len() < REPEATED_MAX && repeated.iter().all(|(_, read, _)| !read.ptr_eq(&segment)) {
             repeated.push_back((log.id().topic_partition(), segment, positions));
         }
     }
@@ -65,7 +55,10 @@ impl LogDir {
             let Some((partition, segment, positions)) = signs.lock().repeated.pop_front() else { return };
             let Some(segment) = segment.upgrade() else { continue };
             bytes_max = bytes_max.saturating_sub(positions.end - positions.start);
-            if segment.borrow_file(|| segment.for_each_verified::<SegmentError>(positions, |_, _| Ok(()))).is_err() {
+            if segment
+                .borrow_file(|| segment.for_each_verified::<SegmentError>(positions, |_, _| Ok(())))
+                .is_err_and(|error| error.is_damage())
+            {
                 signs.lock().segments.insert((partition, segment.base_offset()));
             }
         }

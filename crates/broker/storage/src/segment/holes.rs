@@ -13,6 +13,10 @@ use crate::files::is_failure;
 
 /// A scan returns to its caller after about this many bytes.
 const STEP_BYTES: u64 = 4 << 20;
+/// After a failed read, a scan continues about this far behind it.
+const UNREADABLE_BYTES: usize = 1 << 20;
+/// A segment remembers this many reads.
+const READS_MAX: usize = 16;
 
 /// The damaged or missing batches between two valid ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,14 +58,22 @@ impl HoleScan {
         HoleScan { positions: 0..size, offsets, log_start, is_guessed: false, findings }
     }
 
-    /// Continues, and returns the number of checked bytes, or 0 at the end. If the file is unreadable twice, its rest is a hole.
+    /// Continues, and returns the number of checked bytes, or 0 at the end. Bytes that are unreadable twice are a hole.
     pub(crate) fn step(&mut self, segment: &Segment) -> Result<u64, SegmentError> {
         let start = self.positions.start;
         match self.read(segment).or_else(|_| self.read(segment)) {
-            Err(SegmentError::Io { source, .. }) if is_lasting(&source) => self.add_hole(self.positions.end, None),
+            Err(error) if error.is_damage() => self.add_hole(self.next_indexed(segment), None),
             read => read?,
         }
         Ok(self.positions.start - start)
+    }
+
+    fn next_indexed(&self, segment: &Segment) -> u64 {
+        let Range { start, end } = self.positions;
+        let floor = |limit| segment.offset_floor(|entry| u64::from(entry.position) <= limit).ok().flatten();
+        let mut positions =
+            (start..end).step_by(UNREADABLE_BYTES).filter_map(floor).map(|entry| u64::from(entry.position));
+        positions.find(|position| *position > start).unwrap_or(end)
     }
 
     pub(crate) fn finish(&mut self) -> Findings {
@@ -139,8 +151,13 @@ impl HoleScan {
     }
 }
 
-fn is_lasting(error: &io::Error) -> bool {
-    is_failure(error) || matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof)
+impl SegmentError {
+    /// Whether the file is damaged, unreadable, missing or too short. A lack of memory or of file descriptors proves nothing.
+    pub(crate) fn is_damage(&self) -> bool {
+        let SegmentError::Io { source, .. } = self else { return matches!(self, SegmentError::Corrupt { .. }) };
+        let is_missing = matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
+        is_missing || (is_failure(source) && source.kind() != io::ErrorKind::OutOfMemory)
+    }
 }
 
 impl Segment {
@@ -187,6 +204,19 @@ impl Segment {
             position += bytes.len() as u64;
         }
         Ok(())
+    }
+
+    /// Notes a read. Returns whether it is at least the third recent one at this position.
+    pub(crate) fn is_read_again(&self, position: u64) -> bool {
+        let reads = &mut self.state.write().recent_reads;
+        *reads = std::iter::once(position).chain(reads.iter().copied()).take(READS_MAX).collect();
+        reads.iter().filter(|read| **read == position).count() >= 3
+    }
+
+    /// Fails if the first batch is in a hole.
+    pub(crate) fn check_start(&self) -> Result<(), SegmentError> {
+        let first = self.findings().and_then(|found| found.holes.first().cloned());
+        first.filter(|hole| hole.positions.contains(&0)).map_or(Ok(()), |hole| Err(self.refusal(&hole)))
     }
 
     /// Returns the error for a read of a hole.

@@ -185,6 +185,8 @@ struct State {
     evicted_bytes: u64,
     unchecked: Unchecked,
     findings: Option<Arc<Findings>>,
+    /// The positions of the last reads of the file.
+    recent_reads: Box<[u64]>,
 }
 
 impl State {
@@ -205,6 +207,7 @@ impl State {
             evicted_bytes: 0,
             unchecked: Unchecked::below(size),
             findings: None,
+            recent_reads: Box::default(),
         }
     }
 

@@ -130,7 +130,7 @@ impl Segment {
     ) -> Result<Option<SegmentRange>, SegmentError> {
         let truncations = self.resume.truncations();
         // Read both only once, because an append or a truncation can change them during the read.
-        let [_, hole] = self.holes_around(offset);
+        let [_, hole] = self.holes_around(offset.max(self.base_offset));
         let (size, next_offset) = hole.map_or_else(|| self.extent(), |hole| (hole.positions.start, hole.offsets.start));
         let Some((position, base_offset)) = self.begin(offset, size)?.filter(|(_, first)| *first < limit) else {
             return Ok(None);

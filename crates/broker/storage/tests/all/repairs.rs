@@ -275,6 +275,39 @@ fn a_compacted_log_takes_only_the_batch_that_it_had() {
 }
 
 #[sim::test]
+fn a_read_across_a_gap_into_a_hole_is_not_taken_for_the_end_of_the_log() {
+    let replica = Replica::with(&batches()).restart(|it| it.remove(1..2)).compacted();
+    let first = replica.log.scans()[1].base_offset();
+    replica.damage(&batches()[first as usize], 80..90);
+    assert_eq!(replica.scan(), [(first, first + 1)]);
+    assert!(replica.log.read(from(first - 1)).is_err());
+}
+
+#[sim::test]
+fn a_slow_check_revives_no_hole_and_a_truncation_hides_none() {
+    let replica = Replica::with(&batches()).restart(|it| it.remove(1..2));
+    let mut slow = replica.log.scans().remove(0);
+    slow.step().unwrap();
+    replica.scan();
+    replica.repair(&[&Replica::with(&batches())]).unwrap();
+    finish(slow);
+    assert_eq!(replica.holes(), []);
+    replica.damage(&batches()[150], 80..90);
+    replica.scan();
+    replica.log.truncate(158, EPOCH).unwrap();
+    assert_eq!(replica.scan_suspects(), [(150, 151)]);
+}
+
+#[sim::test]
+fn first_records_that_are_damaged_on_the_other_replica_do_not_count_as_deleted() {
+    let replica = Replica::with(&batches()).restart(|it| it.remove(0..1));
+    let mut repair = replica.log.repairs().remove(0);
+    let end = repair.offer(&Offer::DamagedBelow(3), true);
+    repair.lose_below(end);
+    assert!(!repair.accept_loss(&[]));
+}
+
+#[sim::test]
 fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_deletion() {
     let changes: [fn(&Arc<Log>); 2] =
         [|log| log.truncate(3, EPOCH).unwrap(), |log| log.advance_log_start(100).unwrap()];

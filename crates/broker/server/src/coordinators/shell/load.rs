@@ -74,6 +74,7 @@ impl<S: CoordinatorState> Load<'_, S> {
         for batch in Batches::new(run) {
             // Without a damaged batch, the state would lack commits that another replica can restore.
             let verified = batch.and_then(|(_, batch)| Ok((verify(batch)?, batch)));
+            let verified = verified.inspect_err(|_| self.partition.log().suspect(self.offset));
             let (header, batch) = verified.map_err(|source| LoadError::Damaged { offset: self.offset, source })?;
             let Some(fed) = self.partition.feed(&mut self.loader, &run.slice_ref(batch)) else {
                 return Ok(false);

@@ -44,8 +44,6 @@ struct Finding {
     report: DamagedReplica,
     /// The offsets that an operator has given up.
     accepted: Vec<Range<i64>>,
-    /// The leader whose whole log was readable, so that this replica can copy it again.
-    whole_leader: Option<i32>,
     /// The uptime of the next attempt, or of the end of the report after a repair.
     due_ms: i64,
 }
@@ -99,7 +97,7 @@ impl Scrub {
     fn found(&self, broker: i32, log: &Log, holes: Vec<Range<i64>>) {
         let mut findings = self.findings.lock();
         if let Some(known) = findings.get_mut(&id_of(log)).filter(|known| !known.report.state.is_whole()) {
-            known.due_ms = 0;
+            known.due_ms = if known.report.holes == holes { known.due_ms } else { 0 };
         } else if !holes.is_empty() && log.id().topic_id != Uuid::METADATA_TOPIC_ID {
             tracing::error!(
                 partition = %log.id(), offsets = ?holes, dir = %log.dir().display(),
@@ -108,7 +106,7 @@ impl Scrub {
             );
             let (topic, partition, state) = (log.id().topic.to_string(), log.id().partition, RepairState::Repairing);
             let report = DamagedReplica { broker, topic, partition, holes, lost: Vec::new(), state, obstacle: None };
-            findings.insert(id_of(log), Finding { report, accepted: Vec::new(), whole_leader: None, due_ms: 0 });
+            findings.insert(id_of(log), Finding { report, accepted: Vec::new(), due_ms: 0 });
         }
     }
 }

@@ -12,10 +12,10 @@ use super::{Finding, POLL, REPORT_MS, Scrubber, offers};
 use crate::partitions::Partition;
 use crate::partitions::replication::PartitionId;
 
-/// The shortest pause after an attempt that met an obstacle.
+/// The shortest pause after an attempt that has not changed the log.
 const RETRY_MS: i64 = 1_000;
 /// The pause is also this many times as long as the attempt, so that hopeless attempts cost little.
-const RETRY_FACTOR: i64 = 20;
+const RETRY_FACTOR: i64 = 5;
 
 /// An attempt to repair a replica.
 struct Attempt<'a> {
@@ -24,6 +24,9 @@ struct Attempt<'a> {
     partition: Arc<Partition>,
     known: &'a metadata::Partition,
     finding: &'a mut Finding,
+    has_changed_log: bool,
+    /// If a hole needs a new copy of the log: the broker that has a whole one.
+    copy: Option<Result<i32, Obstacle>>,
 }
 
 /// Why a repair waits, and what helps.
@@ -49,12 +52,16 @@ impl Scrubber {
         let Some(known) = known else { return drop(self.scrub.findings.lock().remove(&id)) };
         let Some(partition) = self.served.in_any_role(id.0, id.1) else { return };
         let (before, begin_ms, log) = (finding.report.clone(), clock.uptime_ms(), Arc::clone(&partition.log));
-        Attempt { scrubber: self, id, partition, known, finding: &mut finding }.run().await;
+        let mut attempt =
+            Attempt { scrubber: self, id, partition, known, finding: &mut finding, has_changed_log: false, copy: None };
+        attempt.run().await;
+        let Attempt { partition, has_changed_log, copy, .. } = attempt;
+        partition.replica.iter().for_each(|replica| replica.start_anew(copy.clone().and_then(Result::ok)));
         if (finding.report.state, &finding.report.obstacle) != (before.state, &before.obstacle) {
             announce(&finding);
         }
         finding.due_ms = match finding.report.state {
-            RepairState::Repairing => 0,
+            _ if has_changed_log => 0,
             state if state.is_whole() => begin_ms + REPORT_MS,
             _ => begin_ms + RETRY_MS.max(RETRY_FACTOR * (clock.uptime_ms() - begin_ms)),
         };
@@ -100,12 +107,19 @@ impl Attempt<'_> {
             return Ok(RepairState::Lost);
         }
         if repair.needs_new_copy() {
-            return self.copy_again().await.map(|()| RepairState::Repairing);
+            let source = match self.copy.take() {
+                Some(known) => known,
+                None => self.prepare_new_copy().await,
+            };
+            return self.copy.insert(source).clone().map(|_| RepairState::Repairing);
         }
         let dir = Arc::clone(&self.partition.log_dir);
         match spawn_blocking(move || repair.apply(&dir)).await {
-            Ok(Ok(Applied::Done(Some(dir)))) => {
-                tracing::warn!(dir = %dir.display(), "saved the damaged bytes of a segment. This directory stays until you delete it");
+            Ok(Ok(Applied::Done(saved))) => {
+                self.has_changed_log = true;
+                if let Some(dir) = saved {
+                    tracing::warn!(dir = %dir.display(), "saved the damaged bytes of a segment. This directory stays until you delete it");
+                }
             }
             Ok(Err(error)) if error.is_disk_full() => {
                 return Err("The disk has no room for a second copy of the segment. Free some space".to_owned());
@@ -141,32 +155,29 @@ impl Attempt<'_> {
         Ok(())
     }
 
-    /// Takes the next step toward a new copy of the whole log. Only a follower outside the ISR can empty its log.
-    async fn copy_again(&mut self) -> Result<(), Obstacle> {
-        let (leader, Partition { replica, leads, in_sync, in_sync_min, .. }) = (self.known.leader, &*self.partition);
-        let needs = |what: &str| format!("The replica must copy its whole log again, and needs {what}");
-        let replica = replica.as_ref().ok_or_else(|| needs("another replica"))?;
-        let source = self.known.isr.iter().copied().find(|id| *id != leader).filter(|_| *leads).unwrap_or(leader);
-        if self.finding.whole_leader != Some(source) && !self.is_whole(source).await {
-            return Err(needs("a leader without damage. Start all brokers, and see `yeoul scrub --status`"));
+    /// Returns the broker from which the replica can copy its whole log. Only a follower outside the ISR can do so, so a leader hands over.
+    async fn prepare_new_copy(&self) -> Result<i32, Obstacle> {
+        let (metadata::Partition { leader, replicas, isr, .. }, own) = (self.known, self.scrubber.node.id);
+        let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
+        let successor = replicas.iter().copied().find(|id| *id != own && isr.contains(id));
+        let source = if *leader == own { successor.unwrap_or(own) } else { *leader };
+        if source == own || (*leader != own && isr.contains(&own) && isr.len() <= self.partition.in_sync_min) {
+            return needs(
+                "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting",
+            );
         }
-        self.finding.whole_leader = Some(source);
-        if *leads {
-            replica.hand_over()
-        } else {
-            replica.start_anew(leader)
+        if !self.is_whole(source).await {
+            return needs("a leader without damage. Start all brokers, and see `yeoul scrub --status`");
         }
-        let has_spare = in_sync > in_sync_min || !self.known.isr.contains(&self.scrubber.node.id);
-        let spare =
-            "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting";
-        has_spare.then_some(()).ok_or_else(|| needs(spare))
+        self.partition.replica.iter().filter(|_| *leader == own).for_each(|replica| replica.hand_over());
+        Ok(source)
     }
 
     /// Whether another broker can read all records that this replica has committed.
     async fn is_whole(&self, broker: i32) -> bool {
         let (node, log) = (&self.scrubber.node, &self.partition.log);
         let (mut offset, end) = (log.log_start_offset(), log.high_watermark());
-        while offset < end && broker != node.id {
+        while offset < end {
             let Some(Offer::Batches(batches)) = offers::ask(node, broker, self.id, offset).await else { return false };
             let last = Batches::new(&batches).map_while(Result::ok).last();
             let Some(next) = last.map(|(header, _)| header.next_offset()).filter(|next| *next > offset) else { break };
