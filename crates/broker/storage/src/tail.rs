@@ -60,6 +60,11 @@ impl Tail {
         self.batches.front().map(|batch| batch.max_timestamp)
     }
 
+    /// Returns the largest timestamp of the last batch.
+    pub(crate) fn newest_timestamp(&self) -> Option<i64> {
+        self.batches.back().map(|batch| batch.max_timestamp)
+    }
+
     /// Appends a batch and returns its memory use.
     pub(crate) fn push(&mut self, batch: TailBatch) -> usize {
         let cost = batch.cost();

@@ -40,6 +40,8 @@ pub(crate) struct Follower {
     /// Whether the follower only checks its leader before a new copy. It fetches beyond the end of any log. The leader does not count such a
     /// fetch, and answers where the common records end.
     pub(crate) probes: bool,
+    /// Since when the follower refuses records that lack an offset.
+    pub(crate) at_gap_since_ms: Option<i64>,
 }
 
 impl Follower {
@@ -56,6 +58,7 @@ impl Follower {
             keeps_since_ms: None,
             can_move_leader: true,
             probes: false,
+            at_gap_since_ms: None,
         }
     }
 
@@ -132,6 +135,7 @@ impl Follower {
                 self.knows_start = true;
                 self.leader_high_watermark = high_watermark;
                 self.leader_log_start = log_start;
+                self.at_gap_since_ms.take_if(|_| log.end >= high_watermark);
                 if empty { self.continue_fetching(log, false) } else { Some(self.append()) }
             }
             // Only a log without batches accepts such a batch. All records of this log are deleted, so it can drop them.

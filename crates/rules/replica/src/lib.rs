@@ -11,6 +11,7 @@
 //! | [`Replica::follower_fetched`] | a follower sent a fetch request to this leader |
 //! | [`Replica::isr_answered`] | the controller answered an AlterPartition request, or the request timed out |
 //! | [`Replica::fetch_answered`] | the leader answered a fetch request of this follower, or the request timed out |
+//! | [`Replica::gap_fetched`] | instead, if the log is compacted and the records of the answer lack an offset |
 //! | [`Replica::truncated`] | the shell executed [`Effect::Truncate`], [`Effect::StartAgainAt`] or [`Effect::StartAnew`] |
 //! | [`Replica::commit_awaited`] | a request waits until the followers have its records |
 //! | [`Replica::disk_measured`] | before each tick, if the log directory has finished a write since the last one |
@@ -86,6 +87,7 @@ pub use effect::{Effect, IsrMember, LeaderMove, MoveReason};
 pub use fetch::{FetchAnswer, FetchPosition, FollowerFetch};
 pub use isr::AlteredIsr;
 pub use log::{EpochEnd, LogOffsets, Now};
+pub use new_copy::Gap;
 pub use partition::{Broker, PartitionState, Settings};
 pub use quota::{Allowance, Quota};
 pub use replica::Replica;

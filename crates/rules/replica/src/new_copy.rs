@@ -2,7 +2,27 @@
 //! a value whose tombstone the other has removed.
 
 use crate::replica::Role;
-use crate::{Now, Replica};
+use crate::{FetchAnswer, FetchPosition, Now, Replica};
+
+/// The time for which a follower waits at a gap, until it learns that it is not eligible. Its metadata is outdated after a pause.
+const GAP_WAIT_MS: i64 = 30_000;
+
+/// Describes a compacted log whose leader has removed one of the next records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Gap {
+    /// The age of the follower's newest record, by its timestamp. `None` if it is unknown.
+    pub newest_record_age_ms: Option<i64>,
+    /// `delete.retention.ms` of the topic.
+    pub delete_retention_ms: i64,
+}
+
+impl Gap {
+    /// A missing tombstone or marker is younger than the follower's newest record, and has stayed for `delete.retention.ms`. Half of that
+    /// time is a margin for wrong clocks.
+    fn can_hide_deletion(&self) -> bool {
+        self.newest_record_age_ms.is_none_or(|age_ms| age_ms.saturating_abs() >= self.delete_retention_ms / 2)
+    }
+}
 
 impl Replica {
     /// Asks for a new copy, because the log has a hole and broker `leader` has none. Does nothing unless that broker leads.
@@ -13,6 +33,26 @@ impl Replica {
         if matches!(self.role, Role::Follower(follower) if follower.leader == leader) && !now.log.is_empty() {
             self.wants_copy_of = Some(leader);
         }
+    }
+
+    /// Like [`Replica::fetch_answered`] for records that lack an offset. Starts anew if the follower may have missed a tombstone or a marker.
+    pub fn gap_fetched(&mut self, now: Now, position: &FetchPosition, answer: FetchAnswer, gap: Gap) {
+        if let (Role::Follower(follower), FetchAnswer::Records { high_watermark, .. }) = (&mut self.role, answer)
+            && follower.awaits(position)
+            && gap.can_hide_deletion()
+            && !self.is_new_copy
+            && !now.log.is_empty()
+        {
+            follower.answered_ms = now.uptime_ms;
+            // The leader has committed without this follower, so no earlier fetch can return it to the ISR.
+            if !self.is_electable && high_watermark > now.log.end {
+                return self.effects.push_back(follower.start_anew(&now.log));
+            }
+            if now.uptime_ms - *follower.at_gap_since_ms.get_or_insert(now.uptime_ms) < GAP_WAIT_MS {
+                return self.effects.extend(follower.continue_fetching(&now.log, true));
+            }
+        }
+        self.fetch_answered(now, position, answer);
     }
 
     /// Whether this follower must leave the ISR before its new copy.

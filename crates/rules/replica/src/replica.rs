@@ -44,9 +44,11 @@ pub struct Replica {
     pub(crate) role: Role,
     /// The leader whose log should replace the log of this follower.
     pub(crate) wants_copy_of: Option<i32>,
+    /// Whether the follower began with an empty log, and has not caught up since. It has no old records that a gap could delete.
+    pub(crate) is_new_copy: bool,
     /// Number of the last AlterPartition request.
     last_request: u64,
-    effects: VecDeque<Effect>,
+    pub(crate) effects: VecDeque<Effect>,
 }
 
 impl Replica {
@@ -66,6 +68,7 @@ impl Replica {
             awaited_end: 0,
             role: Role::Idle,
             wants_copy_of: None,
+            is_new_copy: false,
             last_request: 0,
             effects: VecDeque::new(),
         }
@@ -89,6 +92,7 @@ impl Replica {
         assert!(new >= old, "the metadata lowers the leader epoch from {old} to {new}");
         self.set_high_watermark_within(&now.log);
         self.is_in_sync = partition.isr.contains(&self.broker_id);
+        self.is_new_copy &= !self.is_in_sync;
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
         (self.has_elr, self.replica_count) = (!partition.elr.is_empty(), partition.replicas.len());
         self.wants_copy_of.take_if(|leader| partition.leader != Some(*leader) || now.log.is_empty());
@@ -280,6 +284,10 @@ impl Replica {
                 self.move_leader(MoveReason::LacksRecords);
             }
             return;
+        }
+        if let FetchAnswer::Records { empty, high_watermark, .. } = answer {
+            let has_caught_up = self.is_in_sync || (empty && now.log.end >= high_watermark);
+            self.is_new_copy = (self.is_new_copy || now.log.is_empty()) && !has_caught_up;
         }
         let effect = follower.answered(&now.log, answer);
         self.adopt_leader_offsets(&now.log);

@@ -38,8 +38,13 @@ pub enum NextMessage {
 impl Log {
     /// Returns the time of the last append. Before the first append since the log was opened, returns the newest known timestamp.
     pub fn last_append_ms(&self) -> Option<i64> {
-        let stored = || self.segments.read().iter().rev().find(|segment| segment.size() > 0)?.known_max_timestamp();
-        self.counts.last_append_ms().or_else(stored)
+        self.counts.last_append_ms().or_else(|| self.newest_timestamp())
+    }
+
+    /// Returns the largest timestamp of the last batch or of the last segment, if it is in memory.
+    pub fn newest_timestamp(&self) -> Option<i64> {
+        let in_tail = self.tail.read().newest_timestamp();
+        in_tail.or_else(|| self.segments.read().iter().rev().find(|segment| segment.size() > 0)?.known_max_timestamp())
     }
 
     /// Returns the first offset in memory, and the timestamp of its batch. Reads below this offset need a segment file.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::HashMap;
 use protocol::Uuid;
-use protocol::records::Batches;
+use protocol::records::{BatchHeader, Batches, verify};
 
 use super::Log;
 use super::destage::DestageState;
@@ -16,6 +16,11 @@ use crate::segment::{PartitionDir, Segment, SegmentError};
 
 /// An inactive segment, and the base offset of the next one.
 pub(crate) type Inactive = (Arc<Segment>, i64);
+
+/// Returns whether a record is missing between the offset `next` and the end of a batch.
+fn lacks_offset(header: &BatchHeader, next: i64) -> bool {
+    header.base_offset > next || header.records_count <= header.last_offset_delta
+}
 
 impl Log {
     /// Returns whether the log can be compacted: its topic is compacted, and it is neither closed nor deleted. The metadata log is never
@@ -53,6 +58,14 @@ impl Log {
         }
     }
 
+    /// Returns whether compaction has removed an offset between the end of this log and the end of the leader's next `records`.
+    pub fn misses_compacted_records(&self, records: &[u8]) -> bool {
+        let (mut next, mut batches) = (self.log_end_offset(), Batches::new(records).map_while(Result::ok));
+        let found =
+            batches.find(|(header, _)| lacks_offset(header, std::mem::replace(&mut next, header.next_offset())));
+        found.is_some_and(|(_, batch)| self.may_be_compacted() && verify(batch).is_ok())
+    }
+
     /// The cleanup policy of a topic can change after a cleaning.
     pub(super) fn may_be_compacted(&self) -> bool {
         self.config.load().compacted || self.context.cleaned_offset(self).is_some()
@@ -64,8 +77,7 @@ impl Log {
         while next < end_offset {
             let (from, run) = (next, self.read_run(next, self.log_end_offset())?.unwrap_or_default());
             for (header, _) in Batches::new(&run).map_while(Result::ok) {
-                if next < end_offset && (header.base_offset > next || header.records_count <= header.last_offset_delta)
-                {
+                if next < end_offset && lacks_offset(&header, next) {
                     return Ok(true);
                 }
                 next = next.max(header.next_offset());

@@ -30,7 +30,7 @@ pub(super) struct CutRecords {
     /// Up to an hour before the replica was last seen outside the ISR.
     lagged_ms: i64,
     /// Whether the leader had all these records.
-    is_replaced: bool,
+    pub(super) is_replaced: bool,
 }
 
 impl LogDir {

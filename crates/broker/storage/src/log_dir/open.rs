@@ -209,7 +209,9 @@ impl LogDir {
         } else if delete::is_deleted(name) {
             self.context.remove_after(vec![dir], Duration::ZERO);
         } else if let Some(cut) = delete::is_stray(name).then(|| self.context.load_cut_records(&dir)).flatten() {
-            tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
+            if !cut.is_replaced {
+                tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
+            }
             self.context.cut_records.lock().push(cut);
         } else if delete::is_stray(name) {
             tracing::warn!(

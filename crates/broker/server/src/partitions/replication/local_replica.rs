@@ -11,8 +11,8 @@ use host::threads::Mutex;
 use metadata::Image;
 use protocol::{ErrorCode, Uuid};
 use replica::{
-    AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionState, Replica,
-    Settings,
+    AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, Gap, LogOffsets, Now, PartitionState,
+    Replica, Settings,
 };
 use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
 use tokio::sync::Notify;
@@ -364,7 +364,10 @@ impl LocalReplica {
         let now = self.now(&state);
         state.fetcher.iter_mut().for_each(|fetcher| fetcher.answered(position, answer));
         let kept_records = state.rules.keeps_records();
-        state.rules.fetch_answered(now, position, answer);
+        match self.gap_in(records) {
+            Some(gap) => state.rules.gap_fetched(now, position, answer, gap),
+            None => state.rules.fetch_answered(now, position, answer),
+        }
         if state.rules.keeps_records() && !kept_records {
             tracing::error!(
                 partition = %self.log().id(), high_watermark = state.rules.high_watermark(),
@@ -373,6 +376,14 @@ impl LocalReplica {
             );
         }
         self.execute(&mut state, records)
+    }
+
+    fn gap_in(&self, records: &[u8]) -> Option<Gap> {
+        let log = &self.location.load().log;
+        log.misses_compacted_records(records).then(|| Gap {
+            newest_record_age_ms: log.newest_timestamp().map(|at_ms| self.shared.clock.now_ms().saturating_sub(at_ms)),
+            delete_retention_ms: log.config().compaction.delete_retention_ms,
+        })
     }
 
     /// Returns the fault of this follower, or those of this leader's followers, with the ids of their brokers.

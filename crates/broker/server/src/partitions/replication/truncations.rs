@@ -88,7 +88,10 @@ async fn truncate(truncations: Truncations) {
 fn report(log: &Log, truncation: &Truncation) {
     let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
     if truncation.starts_anew {
-        tracing::warn!(%partition, "the follower copies its whole log again from the leader. No record is lost");
+        tracing::warn!(
+            %partition,
+            "the follower copies its whole log again, because the log is damaged or may lack tombstones after a long absence. No record is lost"
+        );
     } else if to < from {
         tracing::info!(%partition, from, to, "the follower truncates records that the leader does not have");
     } else if truncation.restarts {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use host::sim::DiskSpeed;
 use host::threads::uptime;
 
+use super::features::Features;
 use super::layout::Layout;
 use super::{Cluster, simulate_faults};
 
@@ -53,6 +54,22 @@ fn a_node_with_a_hanging_disk_gives_up_its_partitions_and_the_quorum() {
         cluster.await_other_leader(leader, Duration::from_secs(8));
         cluster.nodes[leader].repair_disk();
     });
+}
+
+#[test]
+fn a_replica_that_has_missed_tombstones_and_markers_copies_its_log_once() {
+    for is_paused in [false, true] {
+        let mut layout = Layout::of(1..=1, 2..=4);
+        layout.features = Features::compaction();
+        scenario(layout, |cluster| {
+            cluster.warm_up();
+            cluster.stay_away(3, is_paused);
+            cluster.run_for(Duration::from_secs(5));
+            cluster.restart(3);
+            cluster.run_for(Duration::from_secs(2));
+            assert_eq!(cluster.nodes[3].disk.files("yeoul.cut").len(), 1);
+        });
+    }
 }
 
 #[test]

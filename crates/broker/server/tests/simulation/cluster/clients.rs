@@ -24,6 +24,7 @@ use protocol::{ErrorCode, Records, Uuid};
 use storage::files::meta_properties;
 use tracing::debug;
 
+use super::absence::{Absence, KEYS_TOPIC};
 use super::connections::{Connections, Leader, succeeded};
 use super::consumer_group::ConsumerGroup;
 use super::events::{Event, Events};
@@ -68,6 +69,7 @@ pub struct Clients {
     pub phase: Cell<Phase>,
     pub events: Rc<Events>,
     pub unclean: UncleanTopic,
+    pub absence: Absence,
     pub layout: Layout,
     /// The disk of each node. The operator reads its directory id.
     pub disks: RefCell<BTreeMap<i32, SimDisk>>,
@@ -92,6 +94,7 @@ impl Clients {
             phase: Cell::new(Phase::Faults),
             events: Rc::default(),
             unclean: UncleanTopic::default(),
+            absence: Absence::default(),
             layout,
             disks: RefCell::default(),
             retired: Cell::new(None),
@@ -124,6 +127,7 @@ impl Clients {
             .extend(members(Feature::ShareGroup).map(|number| share_group.run_member(connect(), number).boxed_local()));
         clients.extend(self.has(Feature::UncleanElections).then(|| self.unclean.run(connect()).boxed_local()));
         clients.extend(self.has(Feature::TwoDirectories).then(|| directories::run(connect()).boxed_local()));
+        clients.extend(self.has(Feature::Compaction).then(|| self.absence.run(connect()).boxed_local()));
         clients.push(groups.commit_offsets(connect()).boxed_local());
         clients.push(self.produce_without_idempotence(connect()).boxed_local());
         clients.push(self.probe_leaders(connect()).boxed_local());
@@ -144,7 +148,8 @@ impl Clients {
             connections.retry(async |connections| share_group.configure(connections).await).await;
         }
         let unclean = self.has(Feature::UncleanElections).then(|| UncleanTopic::creatable(self));
-        for topic in unclean.into_iter().chain([self.layout.features.topic(TOPIC, PARTITIONS, &[])]) {
+        let keys = self.has(Feature::Compaction).then(Absence::creatable);
+        for topic in unclean.into_iter().chain(keys).chain([self.layout.features.topic(TOPIC, PARTITIONS, &[])]) {
             connections.retry(async |connections| create_topic(connections, topic.clone()).await).await;
         }
     }
@@ -155,7 +160,11 @@ impl Clients {
 
     /// Returns the topics whose replicas the simulation compares.
     pub fn checked_topics(&self) -> Vec<&'static str> {
-        let optional = [(Feature::ShareGroup, SHARE_STATE_TOPIC), (Feature::UncleanElections, UNCLEAN_TOPIC)];
+        let optional = [
+            (Feature::ShareGroup, SHARE_STATE_TOPIC),
+            (Feature::UncleanElections, UNCLEAN_TOPIC),
+            (Feature::Compaction, KEYS_TOPIC),
+        ];
         let optional = optional.into_iter().filter(|(feature, _)| self.has(*feature)).map(|(_, topic)| topic);
         [TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC].into_iter().chain(optional).collect()
     }

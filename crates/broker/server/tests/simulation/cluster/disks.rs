@@ -11,6 +11,7 @@ use storage::files::names;
 use tracing::info;
 
 use super::Cluster;
+use super::absence::KEYS_TOPIC;
 use super::clients::{METADATA_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use super::events::Event;
 use super::node::Node;
@@ -75,6 +76,9 @@ impl Cluster<'_> {
 
     /// Replicas have the same bytes in their common range. Compacted replicas differ by what each has removed.
     fn compare(&self, topic: &str, replicas: &[&StoredLog]) {
+        if topic == KEYS_TOPIC {
+            return self.compare_keys(replicas);
+        }
         let is_of_coordinator = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic);
         if is_of_coordinator || self.clients.history.cleanup.is_compacted && topic != SHARE_STATE_TOPIC {
             let contents: Vec<_> = replicas.iter().map(|log| log.content()).collect();

@@ -29,6 +29,7 @@ pub enum Event {
     SeveralRecords,
     CompressedBatch,
     Tombstone,
+    RemovedTombstone,
     CompactedRecord,
     CompactedAbortedRecord,
     CompactedInternalTopic,

@@ -24,6 +24,8 @@ pub enum Fault {
     RollingRestart,
     Replacement,
     Pause,
+    /// The node is down or paused for longer than `delete.retention.ms`.
+    LongAbsence,
     /// The node reaches no other node, but its clients still reach it.
     Isolation,
     /// Each link from or to the node can be cut, independently of the opposite direction.
@@ -47,7 +49,7 @@ pub enum Fault {
 }
 
 /// The faults with their relative frequencies.
-const FAULTS: [(Fault, usize); 23] = [
+const FAULTS: [(Fault, usize); 24] = [
     (Fault::Kill, 3),
     (Fault::PowerFailure, 3),
     (Fault::PowerFailureOfAll, 2),
@@ -56,6 +58,7 @@ const FAULTS: [(Fault, usize); 23] = [
     (Fault::RollingRestart, 1),
     (Fault::Replacement, 2),
     (Fault::Pause, 4),
+    (Fault::LongAbsence, 4),
     (Fault::Isolation, 4),
     (Fault::CutLinks, 4),
     (Fault::SlowDisk, 2),
@@ -117,6 +120,7 @@ impl Cluster<'_> {
             Fault::RollingRestart => (0..self.nodes.len()).for_each(|index| self.restart(index)),
             Fault::Replacement => self.replace(index, until),
             Fault::Pause => self.nodes[index].paused_until = until,
+            Fault::LongAbsence => self.stay_away(index, self.below(2) == 0),
             Fault::Isolation => self.layout.ids().for_each(|other| self.disconnect(id, other, until)),
             Fault::CutLinks => self.cut_random_links(id, until),
             Fault::SlowDisk => self.nodes[index].slow_down_disk(until),
@@ -140,7 +144,7 @@ impl Cluster<'_> {
         until
     }
 
-    fn kill(&mut self, index: usize, until: Duration) {
+    pub(super) fn kill(&mut self, index: usize, until: Duration) {
         self.nodes[index].kill();
         self.nodes[index].down_until = until;
     }

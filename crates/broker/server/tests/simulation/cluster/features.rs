@@ -63,7 +63,7 @@ const SIZES: Choices = &[
     ("share.coordinator.snapshot.update.records.per.snapshot", &["0", "3"]),
 ];
 
-/// The settings that let a feature act within a run. `delete.retention.ms` stays at a day: an absent replica would miss tombstones.
+/// The settings that let a feature act within a run. `delete.retention.ms` stays at a day, except in the topic of `absence`.
 const SETTINGS: [(Feature, Choices); 3] = [
     (
         Feature::Compaction,
@@ -126,6 +126,14 @@ impl Features {
         // Compaction reads only the segments below the last checkpoint.
         let options = random_options(random, is_compacted);
         Features { enabled, cleanup: Cleanup { is_compacted, retention_ms }, settings, options }
+    }
+
+    pub fn compaction() -> Features {
+        let mut features = Features { enabled: vec![Feature::Compaction], ..Features::default() };
+        features.cleanup.is_compacted = true;
+        features.settings = vec![("log.cleaner.backoff.ms", "100"), ("log.cleaner.dedupe.buffer.size", "65536")];
+        features.options.log_dirs.checkpoint_interval = Duration::from_millis(300);
+        features
     }
 
     pub fn has(&self, feature: Feature) -> bool {

@@ -1,5 +1,6 @@
 //! Three to five servers and their clients. Random faults hit the cluster. When they have ended, it must recover completely.
 
+mod absence;
 mod administrator;
 mod bad_machines;
 mod batches;

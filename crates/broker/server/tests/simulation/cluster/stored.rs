@@ -73,6 +73,19 @@ impl StoredLog {
 }
 
 impl Content<'_> {
+    /// Returns the last value of each key that is neither aborted nor deleted, and whether its transaction is open.
+    pub fn table(&self) -> BTreeMap<Option<Bytes>, (Option<Bytes>, bool)> {
+        let mut table = BTreeMap::new();
+        for (header, record) in self.records.values().filter(|(header, _)| !header.is_control()) {
+            let outcome = self.log.is_committed(header);
+            if outcome != Some(false) {
+                table.insert(record.key.clone(), (record.value.clone(), outcome.is_none()));
+            }
+        }
+        table.retain(|_, (value, _)| value.is_some());
+        table
+    }
+
     pub fn has(&self, header: &BatchHeader, record: &Record) -> bool {
         let origin =
             |of: &BatchHeader| (of.partition_leader_epoch, of.producer_id, of.producer_epoch, of.base_sequence);

@@ -80,7 +80,7 @@ fn group_id(number: usize) -> String {
 }
 
 impl Producer {
-    async fn start(connections: &mut Connections<'_>, transactional_id: &'static str) -> Producer {
+    pub async fn start(connections: &mut Connections<'_>, transactional_id: &'static str) -> Producer {
         connections.retry(async |connections| Producer::try_start(connections, transactional_id).await).await
     }
 

@@ -1,5 +1,7 @@
 //! Followers that replace their logs, and leaders with holes.
 
+use replica::Gap;
+
 use super::*;
 
 fn epoch_ends_at(end_offset: i64) -> FetchAnswer {
@@ -17,8 +19,8 @@ fn wishing(next: &PartitionState) -> (Replica, FetchPosition) {
     follower.start_anew(now(0, 10), 1);
     assert!(follower.wants_to_withdraw());
     follower.role_changed(now(1, 10), next);
-    let last = position(effects(&mut follower).pop().as_slice());
-    (follower, last)
+    let Some(Effect::Fetch { position, .. }) = effects(&mut follower).pop() else { panic!("the follower fetches") };
+    (follower, position)
 }
 
 #[test]
@@ -66,4 +68,54 @@ fn a_leader_with_a_hole_tries_to_hand_over_once_in_ten_minutes() {
         effects(&mut leader).iter().any(|effect| matches!(effect, Effect::MoveLeader(_)))
     });
     assert_eq!(asks, [true, false, true]);
+}
+
+const RECORDS: FetchAnswer = FetchAnswer::Records { empty: false, high_watermark: 20, log_start: 0 };
+const APPEND: Effect = Effect::AppendFetched { leader_epoch: 5 };
+const START_ANEW: Effect = Effect::StartAnew { offset: 0, leader_epoch: 5 };
+const OLD: Gap = Gap { newest_record_age_ms: Some(500), delete_retention_ms: 1_000 };
+
+fn out_of_sync() -> Replica {
+    let mut follower = follower();
+    follower.role_changed(now(0, 10), &partition(&[1, 3]));
+    follower
+}
+
+fn meets(follower: &mut Replica, now: Now, answer: FetchAnswer, gap: Gap) -> Effect {
+    let position = FetchPosition { leader_epoch: follower.leader_epoch(), ..fetch(2, now.log.end).position };
+    follower.gap_fetched(now, &position, answer, gap);
+    effects(follower).pop().expect("the follower acts")
+}
+
+#[test]
+fn a_gap_causes_a_new_copy_unless_the_newest_record_is_recent() {
+    for (newest_record_age_ms, effect) in
+        [(Some(499), APPEND), (Some(500), START_ANEW), (Some(-500), START_ANEW), (None, START_ANEW)]
+    {
+        assert_eq!(meets(&mut out_of_sync(), now(1, 10), RECORDS, Gap { newest_record_age_ms, ..OLD }), effect);
+    }
+}
+
+#[test]
+fn a_follower_that_may_be_eligible_waits_at_a_gap_and_never_empties_its_log() {
+    let joining = FetchAnswer::Records { empty: false, high_watermark: 10, log_start: 0 };
+    for (mut follower, answer) in [(follower(), RECORDS), (out_of_sync(), joining)] {
+        assert!(matches!(meets(&mut follower, now(1, 10), answer, OLD), Effect::Fetch { backoff: true, .. }));
+        assert_eq!(meets(&mut follower, now(30_001, 10), answer, OLD), APPEND);
+    }
+}
+
+#[test]
+fn a_new_copy_accepts_the_gaps_of_any_leader_until_it_is_in_sync() {
+    let mut follower = out_of_sync();
+    assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_ANEW);
+    follower.truncated(now(2, 0), 5);
+    assert_eq!(meets(&mut follower, now(3, 0), RECORDS, OLD), APPEND);
+    let next = |isr| PartitionState { leader: Some(3), ..next_epoch(isr, &[]) };
+    follower.role_changed(now(4, 5), &next(&[1, 3]));
+    assert!(matches!(meets(&mut follower, now(5, 5), RECORDS, OLD), Effect::AppendFetched { .. }));
+    follower.log_flushed(now(6, 10));
+    follower.role_changed(now(6, 10), &next(&[1, 2, 3]));
+    follower.role_changed(now(7, 10), &next(&[1, 3]));
+    assert!(matches!(meets(&mut follower, now(8, 10), RECORDS, OLD), Effect::StartAnew { .. }));
 }
