@@ -481,6 +481,7 @@ impl Publisher {
                 other.dir.rename_strays(std::slice::from_ref(&partition))?;
             }
         }
+        identify_log(directory, &id, known.leader == self.node_id)?;
         let log = match directory.dir.create_log(&id, config.clone()) {
             Err(StorageError::OtherTopic(_)) => {
                 directory.dir.rename_strays(&[partition])?;
@@ -545,6 +546,21 @@ struct LocatedLog {
     directory: OpenDirectory,
     /// The previous directory, if the log has just moved.
     former: Option<OpenDirectory>,
+}
+
+/// A log without a topic id can belong to an older topic with the same name. A follower copies the leader's log instead. A leader has no
+/// better copy.
+fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -> Result<(), StorageError> {
+    let (dir, partition) = (&directory.dir, id.topic_partition());
+    let Some(log) = dir.log(&partition).filter(|log| log.id().topic_id.is_zero()) else { return Ok(()) };
+    if leads {
+        dir.adopt_log(&log, id)?;
+        tracing::warn!(%partition, "the log had no topic id, and no other replica leads. The broker assumes that it belongs to the current topic");
+    } else {
+        dir.rename_strays(std::slice::from_ref(&partition))?;
+        tracing::warn!(%partition, "the log had no topic id, so the broker has set it aside and copies the leader's log");
+    }
+    Ok(())
 }
 
 /// Deletes the original of a log that has moved.

@@ -292,7 +292,7 @@ async fn every_advertised_version_works() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_log_without_its_topic_id_acknowledges_records() {
+async fn the_only_replica_gets_its_lost_topic_id_again_and_acknowledges_records() {
     let data = tempfile::tempdir().unwrap();
     let (server, request) = (start(data.path()).await, produce("t", 0, batch("v", None)));
     let mut client = Client::connect(&server).await;
@@ -302,5 +302,6 @@ async fn a_log_without_its_topic_id_acknowledges_records() {
     std::fs::remove_file(data.path().join("t-0/partition.metadata")).unwrap();
     let server = start(data.path()).await;
     assert_eq!(produced(&Client::connect(&server).await.request(&request, 9).await), (0, 1));
+    assert!(data.path().join("t-0/partition.metadata").exists());
     server.stop().await.unwrap();
 }

@@ -92,7 +92,8 @@ impl LogDir {
         self.store_broker_epoch()
     }
 
-    /// Forgets the epoch if a log is missing, cannot be opened, or ends below an offset in a checkpoint. Call this before the checkpoints change.
+    /// Forgets the epoch if a log is missing, cannot be opened, has no topic id, or ends below an offset in a checkpoint.
+    /// Call this before the checkpoints change.
     pub(super) fn verify_broker_epoch(&self, checkpoints: [&Offsets; 2]) -> Result<(), StorageError> {
         let end = |partition| {
             self.log(partition).or_else(|| self.future_log(partition)).map_or(0, |log| log.log_end_offset())
@@ -100,7 +101,9 @@ impl LogDir {
         let mut short = checkpoints.into_iter().flatten().filter(|(partition, offset)| end(partition) < **offset);
         // The quorum repairs the metadata log itself.
         let has_short_log = short.any(|(partition, _)| partition.to_string() != names::METADATA_DIR);
-        if has_short_log || !self.context.unopened.read().is_empty() {
+        // Its records can be those of an older topic with the same name.
+        let has_unknown_log = self.logs().iter().any(|log| log.id().topic_id.is_zero() && log.log_end_offset() > 0);
+        if has_short_log || has_unknown_log || !self.context.unopened.read().is_empty() {
             self.forget_broker_epoch()?;
         }
         Ok(())

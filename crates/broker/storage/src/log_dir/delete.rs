@@ -206,7 +206,8 @@ impl LogDir {
         tracing::warn!(
             dir = %stray.display(),
             "renamed a stray partition directory, whose topic id the cluster metadata does not know. If partition.metadata is \
-             damaged: stop the broker, delete that file, and rename the directory back in place of the new one"
+             damaged and no other replica has the records: stop the broker, delete that file, and rename the directory back in place \
+             of the new one"
         );
         Ok(())
     }

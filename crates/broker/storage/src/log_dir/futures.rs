@@ -114,12 +114,21 @@ impl LogDir {
 
     fn rename_and_open(&self, future: &Arc<Log>) -> Result<Arc<Log>, StorageError> {
         let disk = &*self.context.host.disk;
-        let (recovery_point, log_start) = (future.log_end_offset(), future.log_start_offset());
         let dir = self.context.dir.join(future.id().dir_name());
         future.delete(|| disk.rename(future.dir(), &dir).map_err(|source| StorageError::io(&dir, source)))?;
         disk.sync_dir(&self.context.dir).map_err(|source| StorageError::io(&self.context.dir, source))?;
-        let entries = disk.list(&dir).map_err(|source| StorageError::io(&dir, source))?;
-        let (id, replay) = (future.id().clone(), Replay::default());
+        self.open_again(future, future.id().clone(), dir)
+    }
+
+    /// Opens the files of a finished log.
+    pub(super) fn open_again(
+        &self,
+        finished: &Log,
+        id: TopicIdPartition,
+        dir: PathBuf,
+    ) -> Result<Arc<Log>, StorageError> {
+        let (recovery_point, log_start) = (finished.log_end_offset(), finished.log_start_offset());
+        let entries = self.context.host.disk.list(&dir).map_err(|source| StorageError::io(&dir, source))?;
         let files = LogFiles {
             id,
             dir,
@@ -129,9 +138,9 @@ impl LogDir {
             log_start,
             knows_log_start: false,
             clean: true,
-            replay,
+            replay: Replay::default(),
         };
-        let config = (*future.config()).clone();
+        let config = (*finished.config()).clone();
         Ok(Log::open(self.context.clone(), config, files)?.0)
     }
 }

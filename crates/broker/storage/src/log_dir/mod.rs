@@ -134,6 +134,27 @@ impl LogDir {
         Ok(log)
     }
 
+    /// Gives the topic id to a log that has lost it, and opens the log again. The log must have no role yet. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A refusal or a disk error. The log then rejects appends until another call succeeds.
+    pub fn adopt_log(&self, log: &Log, id: &TopicIdPartition) -> Result<(), StorageError> {
+        log.close();
+        // The journal names a log by its topic id, so it must hold nothing of this log.
+        self.checkpoint()?;
+        log.finish()?;
+        partition_metadata::store(&*self.context.host.disk, &log.dir().join(partition_metadata::NAME), id.topic_id)?;
+        log.delete(|| ());
+        let adopted = self.open_again(log, id.clone(), log.dir().to_owned())?;
+        adopted.take_producers_of(log);
+        let mut cleaned_offsets = self.context.cleaned_offsets.lock();
+        if let Some(offset) = cleaned_offsets.remove(log.id()) {
+            cleaned_offsets.insert(id.clone(), offset);
+        }
+        self.context.logs.write().insert(id.topic_partition(), adopted);
+        Ok(())
+    }
+
     fn make_dir(&self, dir: &Path, id: &TopicIdPartition) -> Result<(), StorageError> {
         let disk = &*self.context.host.disk;
         let make = || {

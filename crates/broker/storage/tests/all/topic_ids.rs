@@ -104,3 +104,20 @@ fn a_log_keeps_its_producers_while_its_topic_id_is_missing_and_afterwards() {
         partition_metadata::store(&disk, &path(), id("t", 0).topic_id).unwrap();
     }
 }
+
+#[sim::test]
+fn a_log_without_a_topic_id_voids_the_broker_epoch_and_survives_a_crash_after_its_adoption() {
+    let disk = crashed(2);
+    let (dir, _) = open(&disk, 2).unwrap();
+    dir.set_broker_epoch(7);
+    dir.close().unwrap();
+    disk.remove_file(&path()).unwrap();
+    let (dir, _) = open(&disk, 3).unwrap();
+    assert_eq!(dir.broker_epoch(), -1);
+    dir.adopt_log(&dir.logs()[0], &id("t", 0)).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    log.append(batch(2, 1, 10), info()).unwrap().position.wait().unwrap();
+    disk.kill();
+    drop((log, dir));
+    check_recovery(&disk, 3);
+}

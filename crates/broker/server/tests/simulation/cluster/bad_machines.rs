@@ -1,13 +1,16 @@
 //! A single machine works badly, and the other machines continue.
 
+use std::path::Path;
 use std::time::Duration;
 
+use host::Disk;
 use host::sim::DiskSpeed;
 use host::threads::uptime;
 
 use super::features::Features;
 use super::layout::Layout;
 use super::{Cluster, simulate_faults};
+use crate::world::DATA;
 
 const SLOW: DiskSpeed = DiskSpeed { flush: Duration::from_millis(400), write_bytes_per_second: None };
 const QUICK: DiskSpeed = DiskSpeed { flush: Duration::from_millis(1), write_bytes_per_second: None };
@@ -70,6 +73,22 @@ fn a_replica_that_has_missed_tombstones_and_markers_copies_its_log_once() {
             assert_eq!(cluster.nodes[3].disk.files("yeoul.cut").len(), 1);
         });
     }
+}
+
+#[test]
+fn a_follower_sets_a_log_without_a_topic_id_aside() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        let index = cluster.warm_up();
+        cluster.nodes[index].down_until = Duration::MAX;
+        cluster.nodes[index].terminate();
+        cluster.run_until("the node stops", |cluster| !cluster.nodes[index].runs());
+        let disk = cluster.nodes[index].disk.clone();
+        disk.remove_file(&Path::new(DATA).join("t-0/partition.metadata")).unwrap();
+        cluster.nodes[index].down_until = uptime();
+        cluster.run_until("the log is a stray", |_| {
+            disk.list(Path::new(DATA)).unwrap().iter().any(|entry| entry.name.ends_with("-stray"))
+        });
+    });
 }
 
 #[test]
