@@ -25,14 +25,13 @@ impl Gap {
 }
 
 impl Replica {
-    /// Asks for a new copy, because the log has a hole and broker `leader` has none. Does nothing unless that broker leads.
+    /// Asks for a new copy, because the log has a hole and broker `leader` has none. Unless that broker leads, this ends the wish.
     ///
     /// An earlier fetch could return the emptied replica to the ISR. So the follower [withdraws](Replica::wants_to_withdraw), and waits for
     /// a leader epoch that begins while it is not eligible.
-    pub fn start_anew(&mut self, now: Now, leader: i32) {
-        if matches!(self.role, Role::Follower(follower) if follower.leader == leader) && !now.log.is_empty() {
-            self.wants_copy_of = Some(leader);
-        }
+    pub fn start_anew(&mut self, now: Now, leader: Option<i32>) {
+        let follows = matches!(self.role, Role::Follower(follower) if Some(follower.leader) == leader);
+        self.wants_copy_of = leader.filter(|_| follows && !now.log.is_empty());
     }
 
     /// Like [`Replica::fetch_answered`] for records that lack an offset. Starts anew if the follower may have missed a tombstone or a marker.

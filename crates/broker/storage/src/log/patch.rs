@@ -122,7 +122,7 @@ pub(super) fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u
 fn abort_marker(producer_id: i64, producers: &[ProducerEntry]) -> Bytes {
     let known = producers.iter().find(|known| known.producer_id == producer_id);
     let (timestamp, epoch, coordinator_epoch) =
-        known.map_or((0, 0, 0), |it| (it.timestamp, it.producer_epoch, it.coordinator_epoch));
+        known.map_or((0, 0, 0), |it| (it.timestamp, it.epoch, it.coordinator_epoch));
     end_txn_marker(timestamp, producer_id, epoch, false, coordinator_epoch)
 }
 

@@ -394,7 +394,8 @@ impl LocalReplica {
     }
 
     /// Leaves the ISR, and then replaces the log with a copy from broker `leader`. The caller has read that whole log without an error.
-    pub(crate) fn start_anew(&self, leader: i32) {
+    /// `None` ends this wish.
+    pub(crate) fn start_anew(&self, leader: Option<i32>) {
         self.input(|rules, now| rules.start_anew(now, leader));
     }
 

@@ -16,7 +16,7 @@ fn next_epoch(isr: &[i32], elr: &[i32]) -> PartitionState {
 /// Returns a follower that wanted a new copy before this metadata arrived, and its last fetch.
 fn wishing(next: &PartitionState) -> (Replica, FetchPosition) {
     let mut follower = follower();
-    follower.start_anew(now(0, 10), 1);
+    follower.start_anew(now(0, 10), Some(1));
     assert!(follower.wants_to_withdraw());
     follower.role_changed(now(1, 10), next);
     let Some(Effect::Fetch { position, .. }) = effects(&mut follower).pop() else { panic!("the follower fetches") };
@@ -33,7 +33,7 @@ fn a_follower_starts_anew_once_after_a_fetch_that_cannot_make_it_eligible() {
     assert_eq!(effects(&mut leader), []);
     follower.fetch_answered(now(2, 10), &probe, epoch_ends_at(10));
     assert_eq!(effects(&mut follower), [Effect::StartAnew { offset: 0, leader_epoch: 6 }]);
-    follower.start_anew(now(2, 10), 1);
+    follower.start_anew(now(2, 10), Some(1));
     follower.truncated(now(3, 0), 6);
     assert_eq!(position(&effects(&mut follower)).offset, 0);
     follower.role_changed(now(4, 10), &PartitionState { partition_epoch: 9, ..next_epoch(&[1, 2, 3], &[]) });
