@@ -98,7 +98,9 @@ impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
         self.prepare()?;
-        let (mut skipped, mut unreadable) = (Skipped::new(), None);
+        // A new segment would turn the missing end of a file into a gap.
+        let shortened = self.log.segments_from(0).into_iter().filter(|it| self.log.check_continues(it).is_err());
+        let (mut skipped, mut unreadable) = (shortened.map(|segment| segment.base_offset()).collect::<Skipped>(), None);
         loop {
             match self.run_without(&skipped) {
                 Err(CleanError::Unreadable { segment, offset, source }) if skipped.insert(segment) => {

@@ -8,6 +8,8 @@ use super::{Journal, Lsn};
 
 /// The broker reports a stall after this time without progress. Writing one frame takes milliseconds.
 const STALL_MIN: Duration = Duration::from_secs(10);
+/// The broker checks at least each second. Only this much of a longer interval counts.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 
 /// The progress of a journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +37,8 @@ impl StallDetector {
     pub(crate) fn note(&mut self, now: Duration, progress: Progress) -> Option<Duration> {
         let is_idle = progress.submitted <= progress.durable;
         let has_moved = (progress.durable, progress.written_bytes) != (self.last.durable, self.last.written_bytes);
+        // A pause of the whole process is no fault of the disk.
+        self.moved_at += now.saturating_sub(self.checked_at).saturating_sub(CHECK_INTERVAL_MAX);
         (self.last, self.checked_at) = (progress, now);
         if is_idle || has_moved {
             self.moved_at = now;
@@ -155,6 +159,13 @@ mod tests {
     #[test]
     fn a_journal_that_writes_a_large_entry_slowly_is_not_stalled() {
         assert!(reports(|second| progress(8, 7, second / 9)).is_empty());
+    }
+
+    #[test]
+    fn a_pause_of_the_process_is_no_stall() {
+        let mut detector = StallDetector::default();
+        detector.note(Duration::from_secs(1), progress(7, 7, 1));
+        assert_eq!(detector.note(Duration::from_secs(60), progress(8, 7, 1)), None);
     }
 
     #[test]

@@ -44,7 +44,7 @@ impl Scan {
         let (scan, segment_cuts) = progress.get_or_insert_with(|| log.begin_scan(segment));
         let bytes = segment.borrow_file(|| scan.step(segment))?;
         if bytes == 0 {
-            log.end_scan(segment, scan.finish(), *segment_cuts);
+            log.end_scan(segment, scan.finish(segment), *segment_cuts);
         }
         Ok(bytes)
     }
@@ -108,7 +108,9 @@ impl Log {
     pub(super) fn holes_of(&self, segment: &Segment) -> Vec<Hole> {
         let Some(found) = segment.findings() else { return Vec::new() };
         let is_gap = |hole: &Hole| {
-            hole.positions.is_empty() && (found.has_gaps || is_wide(&hole.offsets) || self.may_be_compacted())
+            hole.positions.is_empty()
+                && hole.missing_bytes == 0
+                && (found.has_gaps || is_wide(&hole.offsets) || self.may_be_compacted())
         };
         let has_records = |hole: &&Hole| hole.offsets.end > hole.offsets.start.max(self.log_start_offset());
         found.holes.iter().filter(has_records).filter(|hole| !is_gap(hole)).cloned().collect()
@@ -119,7 +121,7 @@ impl Log {
         let first = self.segments.read().first()?.base_offset();
         let missing = self.log_start_offset()..first;
         let is_hole = !missing.is_empty() && !is_wide(&missing) && !self.is_truncating();
-        is_hole.then_some(Hole { offsets: 0..first, positions: 0..0, crc: None })
+        is_hole.then_some(Hole { offsets: 0..first, ..Hole::default() })
     }
 
     /// Fails if an offset is in a hole. A reader would otherwise get damaged records, or skip the missing ones.
@@ -133,16 +135,17 @@ impl Log {
     }
 
     /// Fails if records are missing between a segment and the next one. They can include the markers of transactions.
-    pub(super) fn check_continues(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
+    pub(crate) fn check_continues(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
         self.check_end(segment)?;
         let missing = self.holes_of(segment).pop().filter(|hole| hole.positions.is_empty());
         missing.map_or(Ok(()), |hole| Err(segment.refusal(&hole)))
     }
 
-    /// Compares the end of a replica's segment with the next segment, once. A follower would copy a gap as if compaction had caused it.
+    /// Compares the end of a segment with the next segment, once. A reader would take missing records for a gap from compaction.
     fn check_end(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
-        let is_replica = self.offsets.is_replicated() && self.id.topic_id != Uuid::METADATA_TOPIC_ID;
-        if segment.is_writable() || segment.findings().is_some() || !is_replica || self.config.load().compacted {
+        // Before its first role, a log does not know whether its topic is compacted.
+        let is_served = self.status.has_role() && self.id.topic_id != Uuid::METADATA_TOPIC_ID;
+        if segment.is_writable() || segment.findings().is_some() || !is_served {
             return Ok(());
         }
         let (size, end) = segment.extent();
@@ -153,11 +156,17 @@ impl Log {
             Err(SegmentError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(error),
         };
-        let holes = Vec::from_iter((!offsets.is_empty()).then_some(Hole { offsets, positions: size..size, crc: None }));
-        if !holes.is_empty() {
+        let hole = |offsets: Range<i64>| Hole {
+            missing_bytes: segment.missing_bytes(offsets.start),
+            offsets,
+            positions: size..size,
+            crc: None,
+        };
+        let holes = Vec::from_iter((!offsets.is_empty()).then(|| hole(offsets)));
+        segment.set_findings(Findings { holes, ..Findings::default() });
+        if !self.holes_of(segment).is_empty() {
             self.context.suspects.add(self, segment);
         }
-        segment.set_findings(Findings { holes, ..Findings::default() });
         Ok(())
     }
 

@@ -203,10 +203,6 @@ impl LogOffsets {
         self.replicated_end.fetch_max(end, Ordering::AcqRel);
     }
 
-    pub(super) fn is_replicated(&self) -> bool {
-        self.replicated_end.load(Ordering::Acquire) != NO_REPLICAS
-    }
-
     /// Records that the watchers will learn of a high watermark. Returns whether it differs from the last one.
     pub(super) fn note_announced(&self, high_watermark: i64) -> bool {
         self.announced_end.swap(high_watermark, Ordering::AcqRel) != high_watermark

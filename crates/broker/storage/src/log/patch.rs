@@ -77,8 +77,8 @@ impl Patch {
     /// Returns the batches that the hole had, if they are certain: one with the same checksum and size, or all records with the same size.
     /// Another replica of a compacted log can keep a value whose tombstone this log has removed, or lack a tombstone that this log needs.
     pub(super) fn original_batches(&self) -> Option<&[(BatchHeader, Bytes)]> {
-        let Hole { offsets, positions, crc } = &self.hole;
-        let size_bytes = positions.end - positions.start;
+        let Hole { offsets, positions, crc, missing_bytes } = &self.hole;
+        let size_bytes = positions.end - positions.start + missing_bytes;
         let same =
             self.batches.iter().find(|(header, batch)| Some(header.crc) == *crc && batch.len() as u64 == size_bytes);
         let records: i64 = self.batches.iter().map(|(header, _)| i64::from(header.records_count)).sum();

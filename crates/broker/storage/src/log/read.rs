@@ -129,6 +129,9 @@ impl Log {
             if current.locate(request.offset, current.size())?.is_some() {
                 return Ok(Some(SliceData::Empty));
             }
+            if current.base_offset() > request.offset {
+                self.check_continues(&current)?;
+            }
             segment = self.segment_after(&current);
             segment.iter().try_for_each(|next| next.check_start())?;
         }

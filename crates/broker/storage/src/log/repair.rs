@@ -174,11 +174,11 @@ impl Repair {
             return Ok(self.log.advance_log_start(offset).map(|()| None)?);
         }
         self.close_segment(dir)?;
-        // A segment that only lacks its end stays, and the missing batches get a segment of their own.
-        let original = self
-            .segment
-            .clone()
-            .filter(|segment| segment.size() == 0 || self.patches.iter().any(|patch| !patch.hole.positions.is_empty()));
+        // A whole segment before a missing one stays, and the missing batches get a segment of their own.
+        let original = self.segment.clone().filter(|segment| {
+            segment.size() == 0
+                || self.patches.iter().any(|patch| !patch.hole.positions.is_empty() || patch.hole.missing_bytes > 0)
+        });
         let aborted = original.as_ref().map_or(Some(Vec::new()), |original| original.aborted().ok().flatten());
         self.complete_patches(aborted.as_deref().unwrap_or_default());
         let first = self.batches().next().map(|(header, _)| header.base_offset);
@@ -207,6 +207,7 @@ impl Repair {
     /// Makes the segment inactive, and independent of the journal.
     fn close_segment(&self, dir: &LogDir) -> Result<(), CleanError> {
         let Some(segment) = &self.segment else { return Ok(()) };
+        self.restore_name(segment)?;
         let is_closed =
             || self.log.segment_after(segment).is_some_and(|next| next.base_offset() <= self.log.recovery_point());
         if !is_closed() {
@@ -216,6 +217,17 @@ impl Repair {
             self.log.writer.lock().rolls_next = true;
         }
         if is_closed() { Ok(self.log.persist_recovery_point()?) } else { Err(CleanError::Canceled) }
+    }
+
+    /// Creates the log file if somebody has deleted it, because a roll and a replacement need it.
+    fn restore_name(&self, segment: &Arc<Segment>) -> Result<(), CleanError> {
+        let (_state, path) = (self.log.destage.lock(), segment.path(names::LOG));
+        self.log
+            .position_of(std::slice::from_ref(segment))
+            .filter(|_| !self.log.is_deleted())
+            .ok_or(CleanError::Canceled)?;
+        let created = self.log.partition_dir.disk.open(&path, OpenMode::ReadWrite);
+        Ok(created.map(drop).map_err(|source| StorageError::io(&path, source))?)
     }
 
     fn complete_patches(&mut self, aborted: &[AbortedTransaction]) {
@@ -283,7 +295,7 @@ impl Repair {
                 segment.copy_to(&stray.join(names::of_offset(hole.offsets.start, names::SAVED)), hole.positions.clone())
             };
             let (disk, path) = (&self.log.partition_dir.disk, segment.path(names::LOG));
-            if holes.iter().try_for_each(copy).is_ok() || !disk.exists(&path) {
+            if holes.iter().try_for_each(copy).is_ok() {
                 return Ok(());
             }
             // A copy ends at the first unreadable byte.
@@ -306,16 +318,10 @@ impl Repair {
             None => log.missing_start().filter(|hole| *hole == self.patches[0].hole).map(|_| 0..0),
         };
         let place = place.filter(|_| !log.is_closed() && !log.is_deleted()).ok_or(CleanError::Canceled)?;
-        if let Some(path) = original.as_ref().map(|it| it.path(names::LOG)) {
-            // Somebody can have deleted the file, which the replacement renames.
-            log.partition_dir
-                .disk
-                .open(&path, OpenMode::ReadWrite)
-                .map_err(|source| StorageError::io(&path, source))?;
-        }
         let positions = new.size()..new.size();
         let rest = self.patches.iter().filter(|patch| !patch.wanted.is_empty());
-        let holes = rest.map(|patch| Hole { offsets: patch.wanted.clone(), positions: positions.clone(), crc: None });
+        let holes =
+            rest.map(|patch| Hole { offsets: patch.wanted.clone(), positions: positions.clone(), ..Hole::default() });
         let sealed = Segment::sealed(log.partition_dir.clone(), new.base_offset(), new.size(), log.end_of(new));
         sealed.set_findings(Findings { holes: holes.collect(), has_gaps: false, is_complete: true });
         log.swap_in(&mut state, place.end - original.iter().count()..place.end, new, sealed)?;

@@ -36,6 +36,7 @@ impl Log {
         }
         let is_new_epoch = writer.leadership.led_epoch() != Some(leader_epoch);
         writer.leadership.begin(Role::Leader, leader_epoch)?;
+        self.status.note_role();
         if is_new_epoch {
             writer.routing.expire_note();
             writer.producers.allow_searches(self.log_end_offset());
@@ -64,6 +65,7 @@ impl Log {
         let mut writer = self.writer.lock();
         let high_watermark = self.high_watermark_of(&writer);
         writer.leadership.begin(Role::Follower, leader_epoch)?;
+        self.status.note_role();
         self.offsets.set_replicated_end(Some(high_watermark));
         self.status.set_has_consumers(false);
         Ok(())

@@ -10,6 +10,7 @@ pub(super) struct Status {
     closed: AtomicBool,
     deleted: AtomicBool,
     broken: AtomicBool,
+    has_role: AtomicBool,
     has_consumers: AtomicBool,
     journal_until: AtomicU64,
 }
@@ -23,6 +24,15 @@ impl Status {
     /// The caller holds `writer`, so that no append is running.
     pub(super) fn set_closed(&self, is_closed: bool) {
         self.closed.store(is_closed, Ordering::Release);
+    }
+
+    /// Returns whether the log has led or followed since it was opened.
+    pub(super) fn has_role(&self) -> bool {
+        self.has_role.load(Ordering::Acquire)
+    }
+
+    pub(super) fn note_role(&self) {
+        self.has_role.store(true, Ordering::Release);
     }
 
     pub(super) fn is_deleted(&self) -> bool {

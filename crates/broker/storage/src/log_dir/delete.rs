@@ -66,7 +66,7 @@ impl LogDir {
     /// - A disk error if a directory cannot be renamed, or a checkpoint file cannot be written. The next deletion, creation or retention
     ///   continues the work. A full disk causes an error only if it prevents a rename.
     pub fn delete_logs(&self, partitions: &[TopicPartition]) -> Result<usize, StorageError> {
-        self.delete_unopened(partitions)?;
+        self.remove_unopened(partitions, |dir| self.rename_and_remove(dir, Duration::ZERO))?;
         let deleted: Vec<Arc<Log>> = partitions.iter().filter_map(|partition| self.log(partition)).collect();
         let delay = |log: &Log| Duration::from_millis(u64::try_from(log.config().file_delete_delay_ms).unwrap_or(0));
         self.delete_from(&self.context.logs, &deleted, delay).map(|()| deleted.len())
@@ -196,6 +196,7 @@ impl LogDir {
             self.context.logs.write().remove(&log.id().topic_partition());
             log.delete(|| self.rename_stray(log.dir()))?;
         }
+        self.remove_unopened(partitions, |dir| self.rename_stray(dir))?;
         self.finish_deletions(deletions.begin())
     }
 
@@ -205,7 +206,7 @@ impl LogDir {
         self.context.work.name_added();
         tracing::warn!(
             dir = %stray.display(),
-            "renamed a stray partition directory, whose topic id the cluster metadata does not know. If partition.metadata is \
+            "renamed a stray partition directory, which is unreadable or has an unknown topic id. If partition.metadata is \
              damaged and no other replica has the records: stop the broker, delete that file, and rename the directory back in place \
              of the new one"
         );

@@ -1,7 +1,7 @@
 //! Logs whose files cannot be opened. The broker leaves these files unchanged and serves all other logs.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use protocol::Uuid;
 
@@ -76,8 +76,10 @@ impl LogDir {
         }
         tracing::error!(
             %partition, dir = %dir.display(), %error,
-            "the broker cannot open this log, and leaves its files unchanged. The partition is offline. To keep the records \
-             before the damage, stop the broker, delete the file {} in the log directory, and start the broker again",
+            "the broker cannot open this log, and leaves its files unchanged. It copies the partition again if enough other replicas are \
+             in sync. Otherwise the replica is offline. If it leads, stop this broker, and elect another replica with \
+             `yeoul leader-election --election-type unclean`. Only if no other replica exists, keep the records before the damage: \
+             stop the broker, delete the file {} in the log directory, and start the broker again",
             clean_shutdown::NAME
         );
         self.context.unopened.write().insert(partition, log);
@@ -97,12 +99,16 @@ impl LogDir {
         Ok(())
     }
 
-    /// Deletes the files of partitions that could not be opened.
-    pub(super) fn delete_unopened(&self, partitions: &[TopicPartition]) -> Result<(), StorageError> {
+    /// Forgets partitions that could not be opened, after `remove_dir` has moved their directories away.
+    pub(super) fn remove_unopened(
+        &self,
+        partitions: &[TopicPartition],
+        remove_dir: impl Fn(&Path) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
         let mut unopened = self.context.unopened.write();
         for partition in partitions {
             if let Some(log) = unopened.get(partition) {
-                self.rename_and_remove(&log.dir, std::time::Duration::ZERO)?;
+                remove_dir(&log.dir)?;
                 unopened.remove(partition);
             }
         }

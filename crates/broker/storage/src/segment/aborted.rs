@@ -161,6 +161,18 @@ impl Segment {
         Ok(None)
     }
 
+    /// Returns the size that the log file had when the proof was written.
+    pub(super) fn proven_size(&self) -> Option<u64> {
+        let proof =
+            transaction_proof::decode(&self.load(names::TRANSACTION_PROOF).ok()?, self.partition_dir.stamp).ok()?;
+        Some(proof.last_batch.end_position)
+    }
+
+    /// Returns the offset of the last marker in the index file, with or without a proof.
+    pub(super) fn last_stored_abort(&self) -> Option<i64> {
+        self.decode(&self.load(names::TRANSACTION_INDEX).ok()?).last().map(|last| last.last_offset)
+    }
+
     /// A later append could put an equal batch at the position in the proof, after other batches.
     fn remove_proof(&self) -> Result<(), SegmentError> {
         remove_if_there(&*self.partition_dir.disk, &self.path(names::TRANSACTION_PROOF))?;

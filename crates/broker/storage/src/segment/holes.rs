@@ -19,13 +19,15 @@ const UNREADABLE_BYTES: usize = 1 << 20;
 const READS_MAX: usize = 16;
 
 /// The damaged or missing batches between two valid ones.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hole {
     pub(crate) offsets: Range<i64>,
     /// The damaged bytes in the log file. Empty if the end of the file, or the next segment, is missing.
     pub(crate) positions: Range<u64>,
     /// The checksum in the first header, if that is readable.
     pub(crate) crc: Option<u32>,
+    /// The bytes that the end of the file has lost, as far as the other files of the segment prove it.
+    pub(crate) missing_bytes: u64,
 }
 
 /// The result of a check of a segment.
@@ -76,10 +78,13 @@ impl HoleScan {
         positions.find(|position| *position > start).unwrap_or(end)
     }
 
-    pub(crate) fn finish(&mut self) -> Findings {
+    pub(crate) fn finish(&mut self, segment: &Segment) -> Findings {
         if self.open_hole().is_none() && !self.offsets.is_empty() {
             self.is_guessed = false;
             self.add_hole(self.positions.end, None);
+        }
+        if let Some(last) = self.open_hole() {
+            last.missing_bytes = segment.missing_bytes(last.offsets.start);
         }
         std::mem::take(&mut self.findings)
     }
@@ -138,7 +143,7 @@ impl HoleScan {
     /// Adds the bytes up to a position to a hole, which has all remaining offsets until a valid batch follows.
     fn add_hole(&mut self, end_position: u64, crc: Option<u32>) {
         let continues = self.is_guessed || self.open_hole().is_some();
-        let new = Hole { offsets: self.offsets.clone(), positions: self.positions.clone(), crc };
+        let new = Hole { offsets: self.offsets.clone(), positions: self.positions.clone(), crc, missing_bytes: 0 };
         let mut hole = self.findings.holes.pop_if(|_| continues).unwrap_or(new);
         (hole.offsets.end, hole.positions.end) = (self.offsets.end, end_position);
         (self.offsets.start, self.positions.start) = (hole.offsets.start, end_position);
@@ -222,6 +227,16 @@ impl Segment {
     /// Returns the error for a read of a hole.
     pub(crate) fn refusal(&self, hole: &Hole) -> SegmentError {
         self.corrupt(hole.positions.start, BatchError::InvalidRecord("the records are damaged or missing"))
+    }
+
+    /// Returns by how much the log file was shortened, if its batches end at this offset. The proof of the transaction index has the former
+    /// size. An index must confirm it, because Apache Kafka leaves the proof behind when it compacts the segment.
+    pub(crate) fn missing_bytes(&self, end_offset: i64) -> u64 {
+        let missing_bytes = self.proven_size().unwrap_or(0).saturating_sub(self.size());
+        let by_offset = || self.offset_floor(|_| true).ok()?.map(|entry| self.offset_of(&entry));
+        let by_time = || self.time_floor(|_| true).ok()?.map(|entry| self.timestamp_of(&entry).offset);
+        let is_indexed = || by_offset().max(by_time()).max(self.last_stored_abort()) >= Some(end_offset);
+        if missing_bytes > 0 && is_indexed() { missing_bytes } else { 0 }
     }
 
     fn is_indexed(&self, position: u64) -> Result<bool, SegmentError> {

@@ -393,7 +393,7 @@ impl Segment {
         self.floor(names::OFFSET_INDEX, floor, holds)
     }
 
-    fn time_floor(&self, holds: impl Fn(&TimeEntry) -> bool) -> Result<Option<TimeEntry>, SegmentError> {
+    pub(super) fn time_floor(&self, holds: impl Fn(&TimeEntry) -> bool) -> Result<Option<TimeEntry>, SegmentError> {
         let floor = self.state.read().times.floor(&holds);
         self.floor(names::TIME_INDEX, floor, holds)
     }

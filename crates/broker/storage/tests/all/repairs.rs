@@ -210,11 +210,24 @@ fn no_reader_skips_a_missing_segment_or_gets_the_records_that_its_marker_aborts(
 }
 
 #[sim::test]
+fn a_shortened_segment_of_a_compacted_log_or_a_single_replica_exposes_no_aborted_record() {
+    let batches = with_abort_at(8);
+    let cut =
+        |it: &Replica| it.disk.open(&it.segments()[0], OpenMode::Existing)?.set_len(batches[..8].concat().len() as u64);
+    let replica = Replica::with(&batches).restart(|it| cut(it).unwrap()).compacted();
+    replica.log.become_leader(2).unwrap();
+    assert!(replica.log.read_with_aborted(from(5)).is_err());
+    assert_eq!(replica.scan_suspects().len(), 1);
+    replica.repair(&[&Replica::with(&batches)]).unwrap();
+    assert!(replica.stored() == batches);
+}
+
+#[sim::test]
 fn files_that_are_deleted_or_shortened_under_a_running_broker_return() {
     let replica = Replica::with(&batches());
     replica.disk.open(&replica.segments()[0], OpenMode::Existing).unwrap().set_len(1_000).unwrap();
-    replica.remove(2..3);
-    assert_eq!(replica.scan().len(), 2);
+    replica.remove(2..4);
+    assert_eq!(replica.scan().len(), 3);
     replica.repair(&[&Replica::with(&batches())]).unwrap();
     assert!(replica.stored() == batches());
 }
