@@ -2,7 +2,6 @@
 
 import json
 import shlex
-import shutil
 import subprocess
 
 from tests.harness.checks import check, same
@@ -44,12 +43,12 @@ def scrub(topic, *flags):
 
 
 def damaged_leader(cluster):
-    """a leader repairs a damaged batch and missing segments without an operator, when an empty follower needs them"""
+    """a leader repairs a damaged batch and missing segments without an operator, when a follower copies the log that it cannot open"""
     topic = stored(cluster, "rotten")
     damage(cluster[1], topic, 28)
     for path in segments(cluster[1], topic)[0:3:2]:
         path.unlink()
-    shutil.rmtree(cluster[3].data / "rotten-0")
+    damage(cluster[3], topic, 29, HEADER_BYTES)
     cluster.start(1)
     cluster.start()
     topic.wait_for(leader=1, isr={1, 2, 3})

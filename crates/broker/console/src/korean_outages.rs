@@ -61,8 +61,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "브로커의 디스크를 영영 잃었다면 `yeoul server FILE --replace --accept-data-loss` 명령으로 빈 상태에서 시작하세요. 그러면 언클린 리더 선출로 파티션을 되살릴 수 있습니다.",
     ),
     (
-        "Otherwise, accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
-        "그렇지 않다면 파티션마다 유실을 받아들여야 합니다. 다음 명령은 {topic} 토픽의 {partition}번 파티션을 빈 상태로 되살립니다:",
+        "Then accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
+        "그런 다음 파티션마다 유실을 받아들여야 합니다. 다음 명령은 {topic} 토픽의 {partition}번 파티션을 빈 상태로 되살립니다:",
     ),
     ("{n} partitions have lost all their replicas", "파티션 {n}개가 복제본을 모두 잃었습니다"),
     (
@@ -129,6 +129,25 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "Check its disks and the kernel's log. This command looks for further damage:",
         "디스크와 커널 로그를 확인하세요. 다음 명령은 다른 손상이 있는지 검사합니다.",
+    ),
+    ("Broker {id} cannot open the files of a partition", "{id}번 브로커가 파티션의 파일을 열 수 없습니다"),
+    ("It is the leader, so producers and consumers fail.", "이 브로커가 리더이므로 프로듀서와 컨슈머가 실패합니다."),
+    (
+        "Its log names the files and the remedy. If a disk has failed, replace it or remove it from `log.dirs`, and restart the broker.",
+        "브로커 로그에 해당 파일과 조치 방법이 나옵니다. 디스크가 고장 났다면 교체하거나 `log.dirs`에서 뺀 뒤 브로커를 다시 시작하세요.",
+    ),
+    (
+        "If a failed disk is gone for good, replace it or remove it from `log.dirs`, and restart its broker.",
+        "고장 난 디스크를 되살릴 수 없다면 교체하거나 `log.dirs`에서 뺀 뒤 브로커를 다시 시작하세요.",
+    ),
+    ("Controller {id} is no voter", "{id}번 컨트롤러가 투표자가 아닙니다"),
+    (
+        "It only copies the metadata, so it cannot take over from a failed controller.",
+        "메타데이터를 복제하기만 하므로 장애가 난 컨트롤러를 대신할 수 없습니다.",
+    ),
+    (
+        "If it replaces a failed controller, restart it with `--replace`. Otherwise, run `yeoul metadata-quorum --bootstrap-server HOST:PORT --command-config FILE add-controller` with its settings file.",
+        "장애가 난 컨트롤러를 교체하는 노드라면 `--replace` 옵션으로 다시 시작하세요. 그렇지 않다면 이 노드의 설정 파일로 `yeoul metadata-quorum --bootstrap-server HOST:PORT --command-config FILE add-controller` 명령을 실행하세요.",
     ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (

@@ -58,9 +58,10 @@ pub enum QuorumError {
     /// The leader lacks records that this node knows as committed. The log is unchanged.
     #[error(
         "the metadata log {} has committed records up to offset {high_watermark}, but the log of the active controller, node \
-         {leader_id}, ends or differs at offset {offset}. This node stops, and keeps its files. If node {leader_id} was formatted \
-         again or restored from a backup, stop that node, and start this node again. If node {leader_id} has the metadata that you \
-         want, as after `yeoul storage recover-quorum`, start this node with --replace",
+         {leader_id}, ends or differs at offset {offset}. This node stops, and keeps its files. Did you run `yeoul storage \
+         recover-quorum`, or does the cluster have all topics and settings that you need? Then start this node with --replace: it copies \
+         that metadata, and keeps the partitions of these topics. Otherwise, a controller was formatted again or restored from a backup. \
+         Stop it, and start this node again. If this error repeats, stop all nodes, and run `yeoul storage recover-quorum` here",
         dir.display()
     )]
     Contradicted {
@@ -139,6 +140,7 @@ const REPLACE_DISK: &str = "; free space or repair the disk, then restart the no
 /// A voter with an older log could elect a leader that lacks committed metadata. With `--replace`, it copies the log before it votes.
 const REPLACE_NODE: &str = ". If a majority of the controllers runs, start this node with --replace: it copies the metadata log \
      again, and keeps its partitions. Do not format it or restore a backup, because both can lose acknowledged records. \
+     If half or more of the controllers are damaged, see `yeoul storage recover-quorum --help`. \
      If this node is the only controller, keep all files, and read \"A damaged metadata log\" in docs/controllers.md";
 
 fn is_damage(error: &StorageError) -> bool {

@@ -36,6 +36,10 @@ pub struct Condition {
     pub is_isolated: bool,
     /// Whether it is also a controller that has started with an empty disk, and does not vote yet.
     pub is_blank_controller: bool,
+    /// It has the role of a controller, but is not among the voters.
+    pub is_observing_controller: bool,
+    /// It leads a partition in a full log directory, which it could not hand over.
+    pub leads_on_full_disk: bool,
     /// The faults of its own replicas, and of the replicas that it leads or has replaced as the leader.
     pub faults: Vec<ReplicaFault>,
 }
@@ -77,10 +81,14 @@ pub enum Fault {
     DamagedEverywhere,
     /// A replica had such records during the last day.
     WasDamaged,
+    /// A leader cannot open or create its log.
+    UnusableLeader,
+    /// The same for a follower.
+    UnusableFollower,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 9] = [
+    pub(crate) const ALL: [Fault; 11] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -90,11 +98,13 @@ impl Fault {
         Fault::Damaged,
         Fault::DamagedEverywhere,
         Fault::WasDamaged,
+        Fault::UnusableLeader,
+        Fault::UnusableFollower,
     ];
 
-    /// Whether the replica cannot serve some of its offsets.
-    pub(crate) fn has_holes(self) -> bool {
-        matches!(self, Fault::Damaged | Fault::DamagedEverywhere)
+    /// Whether clients of the partition fail until an operator helps.
+    pub(crate) fn stops_clients(self) -> bool {
+        matches!(self, Fault::UnusableLeader | Fault::DamagedEverywhere)
     }
 }
 

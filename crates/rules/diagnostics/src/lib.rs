@@ -44,7 +44,7 @@ pub use reading::{
     Commit, DiskReading, GroupReading, HeldPartition, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading,
     Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading,
 };
-pub use scrub::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport};
+pub use scrub::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport, offset_list};
 pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
 pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};

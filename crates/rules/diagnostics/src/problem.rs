@@ -97,6 +97,11 @@ pub enum Problem {
         /// The node id.
         controller: i32,
     },
+    /// A controller is not among the voters.
+    ControllerObserves {
+        /// Its node id.
+        controller: i32,
+    },
     /// Replicas of a broker have the same fault.
     FaultyReplicas {
         /// The number of these replicas.
@@ -241,13 +246,16 @@ impl Problem {
     /// Returns the urgency.
     pub fn severity(&self) -> Severity {
         match self {
-            Problem::FaultyReplicas { first, .. } if first.fault != Fault::KeepsRecords && !first.fault.has_holes() => {
+            Problem::FaultyReplicas { first, .. }
+                if !matches!(first.fault, Fault::KeepsRecords | Fault::Damaged) && !first.fault.stops_clients() =>
+            {
                 Severity::Warning
             }
             Problem::BrokerDown { .. }
             | Problem::BrokersUnreachable { partitions: 0, .. }
             | Problem::ControllerDown { .. }
             | Problem::ControllerBlank { .. }
+            | Problem::ControllerObserves { .. }
             | Problem::BudgetExhausted { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
@@ -291,7 +299,10 @@ impl Problem {
             Problem::ProducersFail { .. } => (3, 0),
             Problem::DiskFailed { .. } => (4, 0),
             Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (5, 0),
-            Problem::BrokerDown { .. } | Problem::ControllerDown { .. } | Problem::ControllerBlank { .. } => (6, 0),
+            Problem::BrokerDown { .. }
+            | Problem::ControllerDown { .. }
+            | Problem::ControllerBlank { .. }
+            | Problem::ControllerObserves { .. } => (6, 0),
             Problem::FaultyReplicas { .. } => (7, 0),
             Problem::BudgetExhausted { .. } => (8, 0),
             Problem::SharedGroup { .. } => (9, 0),
@@ -315,6 +326,8 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
         problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
         problems
             .extend(broker.condition.is_blank_controller.then_some(Problem::ControllerBlank { controller: broker.id }));
+        let observes = Problem::ControllerObserves { controller: broker.id };
+        problems.extend(broker.condition.is_observing_controller.then_some(observes));
         problems.extend(budget_exhausted(broker));
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
@@ -370,11 +383,12 @@ fn lost_partitions(topics: &[Arc<Topic>]) -> Option<Problem> {
     })
 }
 
-/// Several leaders can report the same slow broker.
+/// Several leaders can report the same slow broker, and all replicas report the records that none of them has.
 fn faulty_replicas(brokers: &[Broker]) -> impl Iterator<Item = Problem> {
     let mut found = BTreeMap::new();
     for replica in brokers.iter().flat_map(|broker| &broker.condition.faults) {
-        let (_, all) = found.entry((replica.fault, replica.broker)).or_insert((replica, BTreeSet::new()));
+        let broker = (replica.fault != Fault::DamagedEverywhere).then_some(replica.broker);
+        let (_, all) = found.entry((replica.fault, broker)).or_insert((replica, BTreeSet::new()));
         all.insert((&replica.topic, replica.partition));
     }
     found.into_values().map(|(first, all)| Problem::FaultyReplicas { partitions: all.len(), first: first.clone() })
@@ -421,7 +435,7 @@ fn broker_down(broker: &Broker, sample: &Sample) -> Option<Problem> {
     let partitions: Vec<_> = absent.filter(|(_, id)| *id == broker.id).map(|(partition, _)| partition).collect();
     let fewest = partitions.iter().map(|partition| (partition.in_sync, partition.replicas)).min();
     let (in_sync, replicas) = fewest.unwrap_or_default();
-    let clients_work = sample.totals.health.failing() == 0;
+    let clients_work = sample.clients_work();
     Some(Problem::BrokerDown {
         broker: broker.id,
         since_ms,

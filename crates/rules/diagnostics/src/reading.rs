@@ -48,6 +48,8 @@ pub struct PartitionLayout {
     pub replicas: u16,
     /// The number of replicas in sync.
     pub in_sync: u16,
+    /// `min.insync.replicas`, but at most the number of replicas.
+    pub in_sync_min: u16,
     /// Whether all replicas have lost their log directories, and an unclean election can choose an empty leader.
     pub is_lost: bool,
 }
@@ -109,8 +111,6 @@ pub struct TopicReading {
 pub struct LogReading {
     /// The number of the partition.
     pub partition: i32,
-    /// The effective `min.insync.replicas`.
-    pub in_sync_min: u16,
     /// The offsets and the size.
     pub extent: LogExtent,
     /// The first offset in memory.

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::Fault;
 
+/// The ranges of offsets that a list names.
+const RANGES_MAX: usize = 5;
+
 /// Selects replicas, and says what the broker does with them before it answers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ScrubQuery {
@@ -97,4 +100,14 @@ impl RepairState {
             RepairState::Lost => Fault::DamagedEverywhere,
         }
     }
+}
+
+/// Returns a list such as `5,7-9`.
+pub fn offset_list(ranges: &[Range<i64>]) -> String {
+    let one = |range: &Range<i64>| match range.end.saturating_sub(1) {
+        last if last == range.start => last.to_string(),
+        last => format!("{}-{last}", range.start),
+    };
+    let more = (ranges.len() > RANGES_MAX).then(|| "…".to_owned());
+    Vec::from_iter(ranges.iter().take(RANGES_MAX).map(one).chain(more)).join(",")
 }

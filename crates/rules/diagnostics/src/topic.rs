@@ -160,7 +160,7 @@ pub struct Partition {
     pub replicas: u16,
     /// The number of replicas in sync.
     pub in_sync: u16,
-    /// The effective `min.insync.replicas`; 0 if the leader did not answer.
+    /// The effective `min.insync.replicas`.
     pub in_sync_min: u16,
     /// Whether the leader or an in-sync follower accepts no connection. The partition then commits nothing, and `in_sync` is outdated.
     pub is_stalled: bool,

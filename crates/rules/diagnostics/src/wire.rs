@@ -274,14 +274,14 @@ macro_rules! structures {
 
 structures! {
     Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition }
-    Condition { has_hanging_disk, is_isolated, is_blank_controller, faults }
+    Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, leads_on_full_disk, faults }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }
     DiskReading { path, state, partitions, space, largest_topics }
     TopicReading { id, retention, logs }
     Retention { ms, bytes, compacted }
-    LogReading { partition, in_sync_min, extent, memory_offset, counters }
+    LogReading { partition, extent, memory_offset, counters }
     LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }

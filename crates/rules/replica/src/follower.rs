@@ -117,7 +117,7 @@ impl Follower {
     }
 
     pub(crate) fn answered(&mut self, log: &LogOffsets, answer: FetchAnswer) -> Option<Effect> {
-        self.keeps_since_ms.take_if(|_| !matches!(answer, FetchAnswer::Error(_)));
+        self.keeps_since_ms.take_if(|_| matches!(answer, FetchAnswer::Records { .. }));
         match answer {
             _ if !answer.is_possible() => self.continue_fetching(log, true),
             FetchAnswer::DivergingEpoch { .. } | FetchAnswer::OutOfRange { .. } if self.probes => {

@@ -110,8 +110,15 @@ impl Leader {
     pub(crate) fn note_overdue(&mut self, now: Now, offset: i64, settings: &Settings) {
         let confirmed = self.in_sync_followers().filter(|follower| follower.end_offset() >= Some(offset)).count();
         if confirmed + 1 >= self.size_without_slow(settings) {
-            let behind =
-                self.followers.iter_mut().filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
+            // A follower that only catches up delays nobody.
+            let is_judged = |follower: &&mut RemoteReplica| {
+                self.isr.may_contain(follower.broker.id) || follower.pace.is_slow(now.uptime_ms)
+            };
+            let behind = self
+                .followers
+                .iter_mut()
+                .filter(is_judged)
+                .filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
             behind.for_each(|follower| follower.pace.fell_behind(offset, now.uptime_ms));
         }
     }

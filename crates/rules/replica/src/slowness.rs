@@ -1,12 +1,10 @@
 //! Recognizes a replica that works, but delays each write.
 
-use crate::Settings;
+use crate::{Probation, Settings};
 
 /// The lead of the late samples at which a replica counts as slow, and the largest lead. The limit lets a recovered replica clear it soon.
 const LEAD_MIN: u8 = 3;
 const LEAD_MAX: u8 = 16;
-/// The longest time for which a slow follower must keep pace before it returns.
-const PROBATION_MAX_MS: i64 = 600_000;
 
 /// Compares the late samples of a replica with the timely ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -37,10 +35,7 @@ pub(crate) struct Pace {
     /// An offset that a producer awaits and that enough other followers have confirmed, and the time of that confirmation.
     overdue: Option<(i64, i64)>,
     lateness: Lateness,
-    /// The end of the probation. Only a further late confirmation extends it.
-    slow_until_ms: i64,
-    /// Doubles each time the follower becomes slow, so that a disk with changing speed does not keep changing the ISR.
-    probation_ms: i64,
+    probation: Probation,
 }
 
 impl Pace {
@@ -56,14 +51,11 @@ impl Pace {
         }
         let delay_ms = self.overdue.take().map_or(0, |(_, since_ms)| now_ms - since_ms);
         if self.lateness.add(now_ms, delay_ms, settings) {
-            if !self.is_slow(now_ms) {
-                self.probation_ms = (2 * self.probation_ms).min(PROBATION_MAX_MS).max(settings.replica_lag_time_max_ms);
-            }
-            self.slow_until_ms = now_ms.saturating_add(self.probation_ms);
+            self.probation.restart(now_ms, settings.replica_lag_time_max_ms);
         }
     }
 
     pub(crate) fn is_slow(&self, now_ms: i64) -> bool {
-        now_ms < self.slow_until_ms
+        self.probation.lasts(now_ms)
     }
 }

@@ -132,7 +132,7 @@ impl Survey<'_> {
             if next != summary {
                 (summary, changed) = (next, Instant::now());
             }
-            if shown.elapsed() >= PROGRESS_INTERVAL {
+            if shown.elapsed() >= PROGRESS_INTERVAL && !summary.patience().is_zero() {
                 say(format_args!("{}", text::progress(&summary)));
                 shown = Instant::now();
             }

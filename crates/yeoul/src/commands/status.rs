@@ -59,16 +59,31 @@ struct Answer {
 /// Asks a broker, and prints its answer.
 pub fn run(args: &StatusArgs) -> Result<(), Failure> {
     block_on(async {
-        let answer = if args.wait { wait(args).await? } else { ask(&args.brokers).await? };
+        let (answer, timeout) = match args.wait {
+            true => wait_or_ask(args).await?,
+            false => (ask(&args.brokers).await?, None),
+        };
         let Some(Answer { report, json }) = answer else { return without_yeoul(args) };
-        if args.wait {
-            say(format_args!("{}", text::CAN_STOP));
+        if args.wait && timeout.is_none() {
+            say(format_args!("{}", text::can_stop(&report)));
         }
         let text = if args.form.output == Output::Json { lag::json_line(&json) } else { text::status(&report) };
         // A script needs the exit code also if it has closed the output.
         let written = io::stdout().lock().write_all(text.as_bytes());
+        timeout.map_or(Ok(()), Err)?;
         if report.clients_work { Ok(written?) } else { Err(Failure::Reported) }
     })
+}
+
+/// After a failed wait, also returns the failure. The report then has its cause.
+async fn wait_or_ask(args: &StatusArgs) -> Result<(Option<Answer>, Option<Failure>), Failure> {
+    match wait(args).await {
+        Ok(answer) => Ok((answer, None)),
+        Err(failure) => match ask(&args.brokers).await {
+            Ok(answer @ Some(_)) => Ok((answer, Some(failure))),
+            _ => Err(failure),
+        },
+    }
 }
 
 /// The surveys of `yeoul wait` prove that each node works now. The report then adds the topics that the caller may not describe, and the

@@ -12,6 +12,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use config::{BrokerConfig, TopicConfig};
 use controller::Assignment;
+use diagnostics::{Fault, ReplicaFault};
 use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, ResourceType, Topic};
@@ -31,7 +32,7 @@ use crate::membership::{Incarnation, stored_epoch};
 use crate::node::internal_topics::METADATA;
 use crate::node::overrides_in;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
-use crate::partitions::{Partition, ServedPartitions};
+use crate::partitions::{Partition, ServedPartitions, in_sync_min};
 use crate::security::quotas::Quotas;
 
 /// The delay before an unusable log is tried again.
@@ -113,6 +114,7 @@ pub(crate) struct Publisher {
 pub(crate) struct Unusable {
     is_new: bool,
     reason: String,
+    fault: ReplicaFault,
 }
 
 impl Publisher {
@@ -153,6 +155,7 @@ impl Publisher {
 
     /// Waits for the next event. Returns `Some(None)` when unusable logs must be retried, and `None` when the queue is closed.
     fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>) -> Option<Option<Update>> {
+        self.replicas.faults.set_unusable(self.unusable.values().map(|unusable| unusable.fault.clone()).collect());
         if self.unusable.is_empty() {
             return updates.recv().ok().map(Some);
         }
@@ -398,7 +401,7 @@ impl Publisher {
             leader_epoch: known.leader_epoch,
             replica,
             in_sync: known.isr.len(),
-            in_sync_min: in_sync_min(settings, known.replicas.len().saturating_sub(known.incomplete_new_replicas())),
+            in_sync_min: in_sync_min(settings, known),
             meter: self.partitions.meter(topic.id, number),
         };
         let has_enough_in_sync = partition.has_enough_in_sync();
@@ -440,7 +443,11 @@ impl Publisher {
         self.end_role(topic, number);
         self.replicas.withdraw((topic.id, number));
         let (key, reason) = ((topic.id, number), error.to_string());
-        let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone() });
+        let leads = topic.partition(number).is_some_and(|known| known.leader == self.node_id);
+        let fault = if leads { Fault::UnusableLeader } else { Fault::UnusableFollower };
+        let fault =
+            ReplicaFault { fault, broker: self.node_id, topic: Arc::clone(&topic.name), partition: number, path: None };
+        let before = self.unusable.insert(key, Unusable { is_new, reason: reason.clone(), fault });
         // The log directory has already logged the logs that it could not open.
         let is_named = matches!(error, AppendError::Storage(StorageError::Unopened { .. }));
         if !is_named && before.is_none_or(|before| before.reason != reason) {
@@ -482,10 +489,15 @@ impl Publisher {
             }
         }
         identify_log(directory, &id, known.leader == self.node_id)?;
+        let replace = || {
+            directory.dir.rename_strays(std::slice::from_ref(&partition))?;
+            directory.dir.create_log(&id, config.clone())
+        };
         let log = match directory.dir.create_log(&id, config.clone()) {
-            Err(StorageError::OtherTopic(_)) => {
-                directory.dir.rename_strays(&[partition])?;
-                directory.dir.create_log(&id, config.clone())
+            Err(StorageError::OtherTopic(_)) => replace(),
+            Err(StorageError::Unopened { .. }) if replica.is_dispensable(self.node_id) => {
+                tracing::warn!(%partition, "the broker sets the log aside that it cannot open, and copies the leader's log. Check the disk");
+                replace()
             }
             made => made,
         }?;
@@ -513,11 +525,6 @@ impl Publisher {
     }
 }
 
-/// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of replicas.
-fn in_sync_min(settings: &TopicConfig, replicas: usize) -> usize {
-    usize::try_from(settings.min_insync_replicas).unwrap_or(0).min(replicas)
-}
-
 /// A replica that the metadata assigns to this broker.
 #[derive(Clone, Copy)]
 struct Assigned<'a> {
@@ -530,6 +537,11 @@ struct Assigned<'a> {
 }
 
 impl Assigned<'_> {
+    /// Whether the other replicas have all committed records, so that this one can start empty.
+    fn is_dispensable(&self, node_id: i32) -> bool {
+        !self.known.has_committed_records(node_id) && self.known.isr.len() >= in_sync_min(self.settings, self.known)
+    }
+
     fn missing_records(&self, node_id: i32) -> MissingRecords {
         match self.known.has_committed_records(node_id) {
             _ if self.is_new => MissingRecords::None,

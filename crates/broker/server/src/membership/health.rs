@@ -96,10 +96,9 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
     let mut closed_ms = i64::MIN;
     loop {
         sleep(INTERVAL).await;
-        let has_peers = node.quorum.image().image.cluster.brokers().nth(1).is_some();
         // Without a majority of the controllers, no partition gets another leader.
         let may_be_replaced = async || timeout(EVIDENCE_WAIT, voters::majority_ended(node)).await.is_err();
-        let is_isolated = has_peers && is_silent() && may_be_replaced().await && is_silent();
+        let is_isolated = is_silent() && has_successor(node) && may_be_replaced().await && is_silent();
         if health.is_isolated.set(is_isolated) && is_isolated {
             tracing::error!(
                 "neither a controller nor a follower has answered for broker.session.timeout.ms, so this broker rejects writes to \
@@ -111,4 +110,11 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
             bounds.close_clients();
         }
     }
+}
+
+/// Whether another broker could lead one of this broker's partitions. Otherwise clients gain nothing from a closed connection.
+fn has_successor(node: &Node) -> bool {
+    let committed = node.quorum.image();
+    let mut own = committed.image.topics.indexed(metadata::Index::Broker(node.id));
+    own.any(|(_, _, known)| known.leader == node.id && known.isr.len() + known.elr.len() > 1)
 }

@@ -95,7 +95,7 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
                     "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses"
                 }
                 _ => {
-                    "add it with `yeoul metadata-quorum add-controller`. If it replaces a failed controller, restart it with --replace"
+                    "add it with `yeoul metadata-quorum add-controller`, and pass its settings file as --command-config. If it replaces a failed controller, restart it with --replace"
                 }
             };
             tracing::warn!(

@@ -62,7 +62,8 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     let awaited = if waits_for_members(key) { remote } else { finish.notes.awaited.min(remote) };
     let controller = if finish.notes.is_forwarded { remote } else { Duration::ZERO };
     let coordinators = if can_need_share_coordinators(key) { remote } else { Duration::ZERO };
-    let disk = remote.saturating_sub(awaited + finish.notes.followers + controller + coordinators);
+    let disk =
+        remote.saturating_sub(awaited + finish.notes.behind + finish.notes.followers + controller + coordinators);
     let durations = [
         (timing.request_queue(), Phase::RequestQueue),
         (timing.local(), Phase::Local),
@@ -70,7 +71,7 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
         (finish.notes.followers, Phase::Followers),
         (controller, Phase::Controller),
         (coordinators, Phase::Coordinators),
-        (timing.response_queue(), Phase::ResponseQueue),
+        (timing.response_queue() + finish.notes.behind, Phase::ResponseQueue),
         (timing.response_send(), Phase::Send),
     ];
     let mostly = durations.into_iter().max_by_key(|(spent, _)| *spent).map_or(Phase::Local, |(_, phase)| phase);
@@ -126,6 +127,8 @@ mod tests {
         replicated.notes.followers = Duration::from_millis(2990);
         let found = slowness(ApiKey::PRODUCE, &replicated);
         assert_eq!((found.disk.as_millis(), found.mostly), (10, Phase::Followers));
+        replicated.notes = Notes { behind: Duration::from_millis(2990), ..Notes::default() };
+        assert_eq!(slowness(ApiKey::PRODUCE, &replicated).mostly, Phase::ResponseQueue);
         replicated.notes = Notes { is_forwarded: true, ..Notes::default() };
         assert_eq!(slowness(ApiKey::CREATE_TOPICS, &replicated).mostly, Phase::Controller);
         assert_eq!(analyze(ApiKey::ALTER_SHARE_GROUP_OFFSETS, [0, 0, 3000, 0, 0], 0), (3000, Phase::Coordinators));

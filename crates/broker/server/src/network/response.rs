@@ -85,6 +85,8 @@ pub struct Notes {
     pub awaited: Duration,
     /// The time that a produce request waited for the followers, after the flush of the leader.
     pub followers: Duration,
+    /// The time for which such a request was behind earlier ones of its connection.
+    pub behind: Duration,
     /// Whether the request waited for the active controller on another node.
     pub is_forwarded: bool,
     /// The throttle time of a quota.

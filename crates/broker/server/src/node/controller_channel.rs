@@ -69,6 +69,11 @@ impl Node {
         self.quorum.voter_status().get() == VoterStatus::Blank
     }
 
+    /// Whether this controller only copies the log, because it is not among the voters.
+    pub(crate) fn is_observing_controller(&self) -> bool {
+        self.config().node.roles.controller && self.quorum.voter_status().get() == VoterStatus::Observer
+    }
+
     /// Decides a request here if this node is the active controller, and otherwise [sends](Node::ask_controller) it.
     pub(crate) async fn change_or_ask<R: Request<Response: Send> + Sync>(
         &self,

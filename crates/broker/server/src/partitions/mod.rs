@@ -23,7 +23,7 @@ use fetch_sessions::FetchSessions;
 use moves::Moves;
 use replication::Replicas;
 use scrub::Scrub;
-pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions};
+pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions, in_sync_min};
 
 use crate::node::Node;
 use crate::security::client_state::ClientState;

@@ -37,6 +37,12 @@ pub(crate) struct Partition {
     pub(crate) meter: Arc<PartitionMeter>,
 }
 
+/// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of replicas.
+pub(crate) fn in_sync_min(settings: &config::TopicConfig, known: &metadata::Partition) -> usize {
+    let replicas = known.replicas.len().saturating_sub(known.incomplete_new_replicas());
+    usize::try_from(settings.min_insync_replicas).unwrap_or(0).min(replicas)
+}
+
 /// The result of [`Partition::read`].
 pub(crate) struct PartitionRead {
     pub(crate) slice: LogSlice,

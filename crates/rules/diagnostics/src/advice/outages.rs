@@ -112,7 +112,7 @@ pub(super) fn no_leader(partitions: usize, topic: &str, more_topics: usize, brok
 pub(super) fn lost(partitions: usize, topic: &str, partition: i32, connection: &[String]) -> Advice {
     let elect = Command::new("leader-election", connection).option("--election-type", "unclean");
     let accept = say!(
-        "Otherwise, accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
+        "Then accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
         partition = number(partition),
         topic = name(topic)
     );
@@ -123,6 +123,7 @@ pub(super) fn lost(partitions: usize, topic: &str, partition: i32, connection: &
     ))
     .because(say!("No broker has their log directories, so their producers and consumers fail."))
     .then(say!("If a disk has only failed or is not mounted, repair it, and restart its broker."))
+    .then(say!("If a failed disk is gone for good, replace it or remove it from `log.dirs`, and restart its broker."))
     .then(accept.run(elect.option("--topic", topic).option("--partition", partition)))
 }
 
@@ -156,6 +157,12 @@ pub(super) fn blank_controller(id: i32) -> Advice {
         .then(say!("Start the other controllers, and check their addresses. Do not stop a node meanwhile."))
 }
 
+pub(super) fn observing_controller(id: i32) -> Advice {
+    Advice::new(say!("Controller {id} is no voter", id = number(id)))
+        .because(say!("It only copies the metadata, so it cannot take over from a failed controller."))
+        .then(say!("If it replaces a failed controller, restart it with `--replace`. Otherwise, run `yeoul metadata-quorum --bootstrap-server HOST:PORT --command-config FILE add-controller` with its settings file."))
+}
+
 pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connection: &[String]) -> Advice {
     let id = || number(first.broker);
     let about = |headline| {
@@ -170,6 +177,9 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
     let check_machine = say!("Check the disks and the network of broker {id}.", id = id());
     let findings = Command::new("scrub", connection).flag("--status");
     match first.fault {
+        Fault::UnusableLeader | Fault::UnusableFollower => about(say!("Broker {id} cannot open the files of a partition", id = id()))
+            .because(first.fault.stops_clients().then(|| say!("It is the leader, so producers and consumers fail.")))
+            .then(say!("Its log names the files and the remedy. If a disk has failed, replace it or remove it from `log.dirs`, and restart the broker.")),
         Fault::Damaged => about(say!("Broker {id} has damaged messages", id = id()))
             .because(say!("It cannot serve them until it has copied them from another replica."))
             .then(say!("This command shows the repair, and what it waits for:").run(findings)),

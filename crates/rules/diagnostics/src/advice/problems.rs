@@ -21,6 +21,7 @@ impl Sample {
             Problem::ControllerDown { controller, up_to_date, voters } => {
                 outages::controller_down(*controller, *up_to_date, *voters)
             }
+            Problem::ControllerObserves { controller } => outages::observing_controller(*controller),
             Problem::ControllerBlank { controller } => outages::blank_controller(*controller),
             Problem::FaultyReplicas { partitions, first } => outages::faulty_replicas(*partitions, first, connection),
             Problem::NoLeader { partitions, topic, more_topics, brokers } => {

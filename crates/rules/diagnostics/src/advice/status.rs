@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{ReportedStep, printable};
 use crate::problem::is_absent;
-use crate::{Broker, BrokerState, Condition, DiskState, Fault, Problem, Quorum, Sample, Severity};
+use crate::{Broker, BrokerState, Condition, Fault, Problem, Quorum, Sample, Severity};
 
 const PROBLEMS_MAX: usize = 100;
 
@@ -27,6 +27,8 @@ pub struct StatusReport {
     pub partitions: usize,
     /// The partitions with a leader and all replicas in sync.
     pub partitions_in_sync: usize,
+    /// The partitions that reject messages with acks=all while one of their replicas is down.
+    pub partitions_without_spare: usize,
     /// The problems, worst first.
     pub problems: Vec<ReportedProblem>,
     /// The number of further problems, for which the list has no room.
@@ -105,14 +107,18 @@ impl Sample {
             }
         };
         Some(StatusReport {
-            clients_work: self.totals.health.failing() == 0
-                && !self.brokers.iter().any(stops_consumers)
-                && !self.brokers.iter().any(leads_without_disk),
+            clients_work: self.clients_work(),
             can_stop_node: None,
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
             partitions: self.totals.health.partitions,
             partitions_in_sync: self.totals.health.in_sync,
+            partitions_without_spare: self
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .filter(|it| it.replicas <= it.in_sync_min)
+                .count(),
             problems: self.problems.iter().take(PROBLEMS_MAX).map(|it| self.reported(it, connection)).collect(),
             omitted: self.problems.len().saturating_sub(PROBLEMS_MAX),
         })
@@ -122,15 +128,25 @@ impl Sample {
     pub fn can_stop_node(&self) -> bool {
         let (quorum, health) = (&self.contact.quorum, self.totals.health);
         let works = |broker: &Broker| {
-            let Condition { has_hanging_disk, is_isolated, is_blank_controller, .. } = broker.condition;
+            let Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, .. } =
+                broker.condition;
             // The stopped node could have the only copy of the damaged records.
             let awaits_repair = broker.condition.faults.iter().any(|replica| replica.fault == Fault::Damaged);
-            !(is_absent(self, broker.id) || awaits_repair || has_hanging_disk || is_isolated || is_blank_controller)
+            !(is_absent(self, broker.id)
+                || awaits_repair
+                || has_hanging_disk
+                || is_isolated
+                || is_blank_controller
+                || is_observing_controller)
         };
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
             && self.brokers.iter().all(works)
             && health.in_sync == health.partitions
+    }
+
+    pub(crate) fn clients_work(&self) -> bool {
+        self.totals.health.failing() == 0 && !self.brokers.iter().any(stops_clients)
     }
 
     /// Returns the id and the role of each voter, and whether it works.
@@ -169,12 +185,8 @@ impl Sample {
     }
 }
 
-/// Such a broker hands over its partitions if it can. Those that it still leads accept no messages.
-fn leads_without_disk(broker: &Broker) -> bool {
-    let is_full = broker.disks.iter().any(|disk| disk.state == DiskState::Full && disk.partitions > 0);
-    broker.leader_partitions > 0 && (is_full || broker.condition.has_hanging_disk)
-}
-
-fn stops_consumers(broker: &Broker) -> bool {
-    broker.condition.faults.iter().any(|replica| replica.fault == Fault::DamagedEverywhere)
+/// A broker with a bad disk hands over its partitions if it can. Those that it still leads accept no messages.
+fn stops_clients(Broker { condition, leader_partitions, .. }: &Broker) -> bool {
+    let leads_without_disk = condition.leads_on_full_disk || (condition.has_hanging_disk && *leader_partitions > 0);
+    leads_without_disk || condition.faults.iter().any(|replica| replica.fault.stops_clients())
 }

@@ -99,11 +99,12 @@ fn merge_partition(
     log: Option<(&LogReading, Window)>,
     before: Option<&Partition>,
 ) -> Partition {
-    let PartitionLayout { partition, leader, replicas, in_sync, is_lost } = *layout;
+    let PartitionLayout { partition, leader, replicas, in_sync, in_sync_min, is_lost } = *layout;
     // The counters of a new partition start at 0. The counters of another leader are not comparable.
     let baseline =
         before.map_or(Some(Counters::default()), |before| before.baseline.filter(|_| before.leader == leader));
-    let unreported = Partition { partition, leader, replicas, in_sync, is_lost, baseline, ..Partition::default() };
+    let unreported =
+        Partition { partition, leader, replicas, in_sync, in_sync_min, is_lost, baseline, ..Partition::default() };
     let Some((log, window)) = log else { return unreported };
     let earlier = before.and_then(|before| before.traffic);
     let is_unchanged = baseline == Some(log.counters);
@@ -115,8 +116,7 @@ fn merge_partition(
             (baseline.and_then(|baseline| rates(baseline, log.counters, seconds)).or(earlier), Some(log.counters))
         }
     };
-    let (in_sync_min, memory_offset) = (log.in_sync_min, log.memory_offset);
-    Partition { in_sync_min, log: Some(log.extent), traffic, baseline, memory_offset, ..unreported }
+    Partition { log: Some(log.extent), traffic, baseline, memory_offset: log.memory_offset, ..unreported }
 }
 
 /// Returns `None` if a counter began again, as it does when a replica moves to another log directory.

@@ -101,6 +101,8 @@ pub struct Node<'a> {
     pub status: NodeStatus,
 }
 
+const HOW_TO_REPLACE: &str = "\nA local cluster has no --replace. Move the node's folder `data` away, and restart the node: it copies all data again";
+
 impl<'a> Node<'a> {
     /// Creates a stopped node.
     pub fn new(root: &'a Root, overrides: &'a [String], id: i32, config: &BrokerConfig) -> Result<Node<'a>, Failure> {
@@ -185,7 +187,8 @@ impl<'a> Node<'a> {
                 let path = self.root.log(self.status.id);
                 let log = fs::read_to_string(&path).unwrap_or_default();
                 let last_line = log.lines().next_back().unwrap_or_default();
-                State::Failed(format!("{exit}. {} ends with:\n{last_line}", path.display()))
+                let hint = if last_line.contains("--replace") { HOW_TO_REPLACE } else { "" };
+                State::Failed(format!("{exit}. {} ends with:\n{last_line}{hint}", path.display()))
             }
         }
     }

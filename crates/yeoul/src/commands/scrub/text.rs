@@ -1,17 +1,13 @@
 //! The output of `yeoul scrub` (pure).
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use diagnostics::advice::{Command, printable};
-use diagnostics::{DamagedReplica, RepairState};
+use diagnostics::{DamagedReplica, RepairState, offset_list};
 use yeoul_tools::terminal::columns::aligned;
 use yeoul_tools::terminal::units::{counted, size};
 
 use super::Summary;
-
-/// The ranges of offsets that a line names.
-const RANGES_MAX: usize = 5;
 
 pub fn progress(summary: &Summary) -> String {
     let damaged =
@@ -27,11 +23,11 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
     let replicas = counted(summary.replicas, "replica");
     let mut text = match summary.unchecked_bytes {
         Some(_) => progress(summary),
-        None if is_status => format!("No requested check of {replicas} is running."),
+        None if is_status => format!("No check is running. This covers {replicas}."),
         None => format!("Checked {replicas}."),
     };
     if summary.damaged.is_empty() {
-        text += " The brokers have found no damage.\n";
+        text += if summary.replicas == 0 { "\n" } else { " The brokers know of no damage in them.\n" };
     } else {
         text += " These are damaged, or were during the last day:\n\n";
         text += &aligned(["BROKER", "TOPIC", "PARTITION", "OFFSETS", "STATE"], summary.damaged.iter().map(row));
@@ -47,7 +43,7 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
         text += &format!(
             "No replica of {}-{partition} has the offsets {}, so consumers stop there. To give these records up, run:\n  {}\n",
             printable(topic),
-            offsets(lost),
+            offset_list(lost),
             accept.flag("--accept-data-loss")
         );
     }
@@ -60,21 +56,11 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
 fn row(replica: &DamagedReplica) -> Vec<String> {
     let state = match replica.state {
         RepairState::Repaired => "repaired".to_owned(),
-        RepairState::Accepted => format!("gave up {}", offsets(&replica.lost)),
+        RepairState::Accepted => format!("gave up {}", offset_list(&replica.lost)),
         RepairState::Repairing => "repairing".to_owned(),
         RepairState::Waiting => "waiting".to_owned(),
         RepairState::Lost => "no copy".to_owned(),
     };
     let (broker, partition) = (replica.broker.to_string(), replica.partition.to_string());
-    vec![broker, printable(&replica.topic), partition, offsets(&replica.holes), state]
-}
-
-/// Returns a list such as `5,7-9`.
-fn offsets(ranges: &[Range<i64>]) -> String {
-    let one = |range: &Range<i64>| match range.end.saturating_sub(1) {
-        last if last == range.start => last.to_string(),
-        last => format!("{}-{last}", range.start),
-    };
-    let more = (ranges.len() > RANGES_MAX).then(|| "…".to_owned());
-    Vec::from_iter(ranges.iter().take(RANGES_MAX).map(one).chain(more)).join(",")
+    vec![broker, printable(&replica.topic), partition, offset_list(&replica.holes), state]
 }

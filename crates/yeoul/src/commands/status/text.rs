@@ -26,11 +26,27 @@ pub fn status(report: &StatusReport) -> String {
     text
 }
 
+/// Says that a node can stop, and which interruptions no wait can prevent.
+pub fn can_stop(report: &StatusReport) -> String {
+    let mut text = CAN_STOP.to_owned();
+    if report.partitions_without_spare > 0 {
+        let partitions = counted(report.partitions_without_spare, "partition");
+        text +=
+            &format!("\nWarning: a stop can interrupt {partitions} with no more replicas than min.insync.replicas.");
+    }
+    if (1..3).contains(&report.nodes.iter().filter(|node| node.controller.is_some()).count()) {
+        text += "\nWarning: fewer than three controllers vote, so no leader can change while one of them is down.";
+    }
+    text
+}
+
 /// Returns the reason why a report does not permit to stop a node.
 pub fn obstacle(report: &StatusReport) -> String {
-    match report.problems.iter().find(|problem| problem.severity == Severity::Critical) {
-        Some(problem) => problem.title.clone(),
-        None => "a replica or a controller is not in sync, or a broker does not work".to_owned(),
+    match report.problems.first() {
+        Some(problem) if problem.severity == Severity::Critical => problem.title.clone(),
+        _ => {
+            "a replica or a controller is not in sync, a controller does not vote, or a broker does not work".to_owned()
+        }
     }
 }
 

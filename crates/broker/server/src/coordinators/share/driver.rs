@@ -153,6 +153,11 @@ impl Driver {
                 let Some(lost) = recovery::first_lost_offset(&delivery.partition().log, &stored) else {
                     return Ok(stored);
                 };
+                // Below the minimum, an eligible replica can still return with the records.
+                delivery.partition().check(replica::Replica::check_produce).map_err(|_| Failure {
+                    code: ErrorCode::CoordinatorNotAvailable,
+                    message: Some("the leader lacks records of the group, and waits for its followers".to_owned()),
+                })?;
                 let unfinished = self.restore(stored.start_offset, &stored.batches).await?.start_offset();
                 recovery::move_back(broker, delivery, stored.state_epoch, unfinished.min(lost)).await
             }

@@ -1,19 +1,26 @@
 //! Extracts the brokers and topics from the metadata.
 
+use config::{BrokerConfig, TopicConfig};
 use diagnostics::{Layout, PartitionLayout, TopicLayout};
-use metadata::{Image, Partition, Topic};
+use metadata::{ConfigResource, Image, Partition, Topic};
+use quorum::CommittedImage;
 
 use crate::node::internal_topics::is_internal;
+use crate::node::overrides_in;
+use crate::partitions::in_sync_min;
 
-pub(super) fn of(image: &Image) -> Layout {
+pub(super) fn of(committed: &CommittedImage, config: &BrokerConfig) -> Layout {
+    let image = &committed.image;
+    let settings =
+        |topic: &Topic| TopicConfig::resolve(config, &overrides_in(committed, &ConfigResource::topic(&*topic.name)));
     let ids = image.cluster.brokers().map(|known| known.broker_id);
     let brokers: Vec<_> = ids.map(|id| (id, image.cluster.is_active(id))).collect();
     let is_active = |id: i32| brokers.binary_search(&(id, true)).is_ok();
-    let topics = image.topics.iter().map(|topic| of_topic(image, topic, &is_active)).collect();
+    let topics = image.topics.iter().map(|topic| of_topic(image, topic, &settings(topic), &is_active)).collect();
     Layout { brokers, topics, ..Layout::default() }
 }
 
-fn of_topic(image: &Image, topic: &Topic, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
+fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
     let mut partitions = Vec::with_capacity(topic.partition_count());
     let (mut absent_replicas, mut in_sync_replicas) = (Vec::new(), Vec::new());
     for (number, partition) in topic.partitions() {
@@ -26,6 +33,7 @@ fn of_topic(image: &Image, topic: &Topic, is_active: &impl Fn(i32) -> bool) -> T
         partitions.push(PartitionLayout {
             partition: number,
             leader,
+            in_sync_min: in_sync_min(settings, partition).try_into().unwrap_or(u16::MAX),
             is_lost: leader.is_none() && controller::empty_leader(image, partition).is_some(),
             replicas: replicas().count().try_into().unwrap_or(u16::MAX),
             in_sync: replicas().filter(is_in_sync).count().try_into().unwrap_or(u16::MAX),

@@ -53,9 +53,16 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             has_hanging_disk: broker.node.health.has_hanging_disk.get(),
             is_isolated: broker.node.health.is_isolated.get(),
             is_blank_controller: broker.node.is_blank_controller(),
+            is_observing_controller: broker.node.is_observing_controller(),
+            leads_on_full_disk: leads_on_full_disk(broker),
             faults: broker.partitions.faults(),
         },
     }
+}
+
+fn leads_on_full_disk(broker: &Broker) -> bool {
+    let leads_in = |dir| broker.partitions.served.all().iter().any(|own| own.leads && Arc::ptr_eq(&own.log_dir, dir));
+    broker.log_dirs.directories.online().any(|opened| opened.is_full() && leads_in(&opened.dir))
 }
 
 /// Returns the number of groups, offsets and members.
@@ -107,7 +114,6 @@ fn read_log(led: &Partition, size_bytes: u64) -> LogReading {
     let (memory_offset, in_memory_since_ms) = log.memory_start();
     LogReading {
         partition: log.id().partition,
-        in_sync_min: led.in_sync_min.try_into().unwrap_or(u16::MAX),
         extent: LogExtent {
             first_offset: log.log_start_offset(),
             next_offset: log.high_watermark(),

@@ -56,7 +56,7 @@ impl Rounds {
         let published = broker.node.published();
         if self.layout_offset.replace(published.offset) != Some(published.offset) {
             let partitions = published.image.topics.iter().map(|topic| topic.partition_count()).sum();
-            self.layout = by_size(partitions, || layout::of(&published.image));
+            self.layout = by_size(partitions, || layout::of(&published, &broker.node.config()));
         }
     }
 

@@ -18,6 +18,7 @@ pub(crate) struct Faults(Mutex<Found>);
 #[derive(Default)]
 struct Found {
     current: Vec<ReplicaFault>,
+    unusable: Vec<ReplicaFault>,
     /// The last move of each partition, with its uptime. It stays as long as the controller pauses the preferred election.
     moves: BTreeMap<PartitionId, (i64, ReplicaFault)>,
     move_counts: BTreeMap<i8, u64>,
@@ -27,7 +28,18 @@ impl Faults {
     /// Returns the faults that the last tick has found, and the recent moves.
     pub(crate) fn all(&self) -> Vec<ReplicaFault> {
         let found = self.0.lock();
-        found.current.iter().chain(found.moves.values().map(|(_, fault)| fault)).cloned().collect()
+        found
+            .current
+            .iter()
+            .chain(&found.unusable)
+            .chain(found.moves.values().map(|(_, fault)| fault))
+            .cloned()
+            .collect()
+    }
+
+    /// Replaces the list of the logs that the broker cannot open or create.
+    pub(crate) fn set_unusable(&self, unusable: Vec<ReplicaFault>) {
+        self.0.lock().unusable = unusable;
     }
 
     /// Returns how often the controller has moved a leader at the request of this broker.

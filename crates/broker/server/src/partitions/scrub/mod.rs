@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use diagnostics::{DamagedReplica, RepairState, ReplicaFault, ScrubAction, ScrubReport};
+use diagnostics::{DamagedReplica, RepairState, ReplicaFault, ScrubAction, ScrubReport, offset_list};
 use host::threads::Mutex;
 use protocol::Uuid;
 use storage::Log;
@@ -100,7 +100,7 @@ impl Scrub {
             known.due_ms = if known.report.holes == holes { known.due_ms } else { 0 };
         } else if !holes.is_empty() && log.id().topic_id != Uuid::METADATA_TOPIC_ID {
             tracing::error!(
-                partition = %log.id(), offsets = ?holes, dir = %log.dir().display(),
+                partition = %log.id(), offsets = %offset_list(&holes), dir = %log.dir().display(),
                 "found damaged records. Reads of these offsets fail until the broker has copied them from another replica. Check the \
                  disk. `yeoul scrub --status` shows the repair"
             );

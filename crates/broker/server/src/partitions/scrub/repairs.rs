@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use diagnostics::RepairState;
+use diagnostics::{RepairState, offset_list};
 use protocol::records::Batches;
 use quorum::spawn_blocking;
 use storage::{Applied, Offer, Repair};
@@ -167,7 +167,7 @@ impl Attempt<'_> {
             );
         }
         if !self.is_whole(source).await {
-            return needs("a leader without damage. Start all brokers, and see `yeoul scrub --status`");
+            return needs("a leader without damage. Move the leadership to a whole replica, if there is one");
         }
         self.partition.replica.iter().filter(|_| *leader == own).for_each(|replica| replica.hand_over());
         Ok(source)
@@ -191,16 +191,18 @@ fn announce(Finding { report, .. }: &Finding) {
     let (topic, number) = (&report.topic, report.partition);
     let partition = format_args!("{topic}-{number}");
     match report.state {
-        RepairState::Repaired => tracing::warn!(partition, offsets = ?report.holes, "repaired damaged records"),
+        RepairState::Repaired => {
+            tracing::warn!(partition, offsets = %offset_list(&report.holes), "repaired damaged records")
+        }
         RepairState::Accepted => {
-            tracing::warn!(partition, offsets = ?report.lost, "gave up damaged records at the request of an operator");
+            tracing::warn!(partition, offsets = %offset_list(&report.lost), "gave up damaged records at the request of an operator");
         }
         RepairState::Repairing => {}
         RepairState::Waiting => {
             tracing::warn!(partition, "a repair waits. {}", report.obstacle.as_deref().unwrap_or_default())
         }
         RepairState::Lost => tracing::error!(
-            partition, offsets = ?report.lost,
+            partition, offsets = %offset_list(&report.lost),
             "no replica has a copy of damaged records, so consumers stop there. To give them up, run: \
              yeoul scrub --bootstrap-server HOST:PORT --topic {topic} --partition {number} --accept-data-loss"
         ),

@@ -82,7 +82,7 @@ impl Cluster {
     fn with_topic(mut self, name: &'static str, rates: &[i64]) -> Cluster {
         let partition = |(rate, number): (&i64, i32)| {
             let extent = LogExtent { next_offset: rate * 864_000, ..LogExtent::default() };
-            let log = LogReading { partition: number, in_sync_min: 2, extent, ..LogReading::default() };
+            let log = LogReading { partition: number, extent, ..LogReading::default() };
             ModelPartition { leader: Some(number % 3 + 1), in_sync: vec![1, 2, 3], rate: *rate, log }
         };
         let (id, partitions) =
@@ -188,6 +188,7 @@ impl Cluster {
                 layout.absent_replicas.extend((1..=3).filter(|id| !in_sync.contains(id)).map(|id| (partition, id)));
                 layout.in_sync_replicas.extend(in_sync.iter().map(|id| (partition, *id)));
                 layout.partitions.push(PartitionLayout {
+                    in_sync_min: 2,
                     partition,
                     leader: *leader,
                     replicas: 3,

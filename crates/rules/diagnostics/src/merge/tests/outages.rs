@@ -127,3 +127,27 @@ fn the_faults_of_a_broker_are_one_problem_for_each_kind_and_name_only_visible_to
         assert_eq!(sample.visible_to(Permissions { cluster: false, ..EVERYTHING }).problems, []);
     }
 }
+
+#[test]
+fn clients_fail_if_a_leader_has_no_log_or_a_silent_leader_has_too_few_replicas() {
+    for (fault, works) in
+        [(Fault::UnusableLeader, false), (Fault::UnusableFollower, true), (Fault::DamagedEverywhere, false)]
+    {
+        let mut cluster = healthy();
+        cluster.broker(1).condition.faults =
+            vec![ReplicaFault { fault, broker: 1, topic: "a".into(), partition: 0, path: None }];
+        assert_eq!(report(&cluster.sample()).clients_work, works);
+    }
+    let mut cluster = healthy();
+    cluster.partition("a", 2).in_sync = vec![3];
+    cluster.silent.insert(3);
+    assert!(!report(&cluster.sample()).clients_work);
+}
+
+#[test]
+fn a_cluster_with_a_controller_that_is_no_voter_cannot_spare_a_node() {
+    let mut cluster = healthy();
+    cluster.broker(2).condition.is_observing_controller = true;
+    let sample = cluster.sample();
+    assert!(text(&sample).starts_with("Warning: Controller 2 is no voter") && !sample.can_stop_node());
+}

@@ -147,6 +147,16 @@ fn a_slow_follower_leaves_and_returns_after_a_probation_that_doubles() {
 }
 
 #[test]
+fn a_follower_that_catches_up_is_not_slow() {
+    let mut load = Load::new(&[1, 2]);
+    for _ in 0..60 {
+        let now = load.run(1, 1, &[(2, 5)]).at(999);
+        fetched(&mut load.leader, now, fetch(3, now.log.end - 1)).expect("the position is valid");
+        assert_eq!(load.leader.slow_followers(now.uptime_ms).count(), 0);
+    }
+}
+
+#[test]
 fn the_high_watermark_does_not_wait_for_a_removed_slow_follower() {
     let mut load = Load::new(&[1, 2, 3]);
     load.run(30, 1, SLOW).run(1, 1, &[(2, 5)]);
