@@ -26,7 +26,7 @@ VARIABLES = {"$job": "yeoul", "$instance": ".*", "$__rate_interval": "1m"}
 TARGET_LABELS = {"job", "instance"}
 GROUPING = re.compile(r"\b(?:by|on|group_left) \(([^)]*)\)")
 SELECTOR = re.compile(r"\b([a-z]\w*)\b(?!\()(?:\{([^}]*)\})?")
-KEYWORDS = {"and", "sum", "max", "count"}
+KEYWORDS = {"and", "or", "sum", "max", "count"}
 
 
 def promtool(*words):
