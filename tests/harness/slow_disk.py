@@ -28,6 +28,7 @@ from pathlib import Path
 
 # Written bytes per second, seconds for a flush, and read bytes per second (0: reads do not wait).
 PROFILES = {"100MB": (100e6, 0.001, 0), "10ms": (200e6, 0.010, 0), "reads": (200e6, 0, 4e6)}
+DEGRADED_FLUSH_SECONDS = 1
 NOT_POSSIBLE = 3
 REQUEST_BYTES_MAX = 1 << 20
 # The protocol of include/uapi/linux/fuse.h: operations, flags, and the sizes of the headers.
@@ -50,6 +51,10 @@ class SlowFile:
         self.busy_until = 0.0
         self.delayed = collections.deque()  # (time, response)
         signal.signal(signal.SIGUSR1, self.become_fast)
+        signal.signal(signal.SIGUSR2, self.degrade)
+
+    def degrade(self, *_):
+        self.flush_seconds = DEGRADED_FLUSH_SECONDS
 
     def become_fast(self, *_):
         """For the end: nobody needs the data that the kernel still has to write."""
@@ -165,6 +170,23 @@ def run(*command):
 @contextlib.contextmanager
 def slow_disk(profile):
     """Provides the directory of a slow disk for the duration of the block."""
+    with served_disk(profile) as (directory, _):
+        yield directory
+
+
+@contextlib.contextmanager
+def degraded(server):
+    """Each flush of a `served_disk` takes a second during the block. Afterwards, the disk has no delay."""
+    server.send_signal(signal.SIGUSR2)
+    try:
+        yield
+    finally:
+        server.send_signal(signal.SIGUSR1)
+
+
+@contextlib.contextmanager
+def served_disk(profile):
+    """Provides the directory of a slow disk, and the process that serves it."""
     if os.geteuid() != 0:
         raise NotPossible("it needs root")
     with contextlib.ExitStack() as steps:
@@ -183,7 +205,7 @@ def slow_disk(profile):
         steps.callback(subprocess.run, ["umount", "--lazy", str(mounted)])
         steps.callback(server.send_signal, signal.SIGUSR1)
         (mounted / "lost+found").rmdir()  # Apache Kafka would treat it as a partition
-        yield mounted
+        yield mounted, server
 
 
 def start_server(steps, image, served, speed):

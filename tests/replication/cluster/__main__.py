@@ -14,8 +14,8 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
 from tests.harness.replica_logs import check_equal_logs
 from tests.harness.suite import NIGHTLY, Suite
 from tests.replication.cluster import (
-    admin, consumer_groups, damage, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing, replication, reports,
-    transactions, voters)
+    admin, bad_machines, consumer_groups, damage, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing,
+    replication, reports, transactions, voters)
 
 KAFKA, TESTED = "apache-kafka", default_kind()
 # The scenarios of Yeoul mostly wait, but JVMs need the CPU.
@@ -50,9 +50,14 @@ LONG_LAYOUTS = {
     "mixed, Yeoul controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [BROKER, BROKER, COMBINED], kinds=[KAFKA, TESTED, TESTED]),
     "lost quorum, static": Layout([lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, kinds=["yeoul"] * 3),
     "lost quorum, dynamic": Layout([lost_quorum.empty_voter, lost_quorum.lost_majority], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3, voters.format_dynamic),
+    "lost quorum, files": Layout([lost_quorum.damaged_log, lost_quorum.deleted_log], [COMBINED] * 3, {}, ["yeoul"] * 3, voters.format_dynamic),
     "lost quorum, outdated": Layout([lost_quorum.outdated_survivor], [COMBINED] * 3, kinds=["yeoul"] * 3),
     "lost quorum, only brokers": Layout([lost_quorum.broker_survives], [CONTROLLER, BROKER, BROKER], kinds=["yeoul"] * 3),
     "lost quorum, split": Layout([lost_quorum.second_quorum], [COMBINED], kinds=["yeoul"]),
+    "bad machines, separate roles": Layout(bad_machines.BROKER_SCENARIOS, SEPARATE, bad_machines.PROPERTIES, ["yeoul"] * 4),
+    "bad machines, combined roles": Layout(bad_machines.NODE_SCENARIOS, [COMBINED] * 3, kinds=["yeoul"] * 3),
+    "bad machines, lost replicas": Layout([bad_machines.lost_replicas], SEPARATE, {"offsets.topic.num.partitions": 1}, ["yeoul"] * 4),
+    "racing aborts": Layout([transactions.racing_aborts], SEPARATE, transactions.PROPERTIES, ["yeoul"] * 4),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
 }
 LONG_LAYOUTS |= {

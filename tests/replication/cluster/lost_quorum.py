@@ -1,8 +1,11 @@
 """Controllers lose their metadata logs, or form two quorums. Each scenario follows the advice that the program prints."""
 
 import json
+import shutil
 
+from tests.harness.bad_disks import flip_middle_byte
 from tests.harness.checks import check
+from tests.harness.replica_logs import directory_of
 from tests.replication.cluster.topics import Topic
 from tests.replication.cluster.voters import controller_address, expect_exit, run_replacement, wait_for_line, wait_for_voters, yeoul
 
@@ -24,19 +27,47 @@ def start_without_waiting(*nodes):
 
 def empty_voter(cluster):
     """a voter that was formatted again and an outdated voter wait for the third, and no record is lost"""
+    def lose_disk(node):
+        node.kill()
+        node.replace_disk()
+    check_waits_for_third(cluster, lose_disk)
+
+
+def deleted_log(cluster):
+    """a voter that has lost only its metadata log and an outdated voter wait for the third, and no record is lost"""
+    def lose_log(node):
+        node.stop()  # After a crash, the journal would restore the records.
+        shutil.rmtree(directory_of(node, "__cluster_metadata", 0))
+    check_waits_for_third(cluster, lose_log)
+
+
+def check_waits_for_third(cluster, erase):
     old = Topic(cluster, "old", [1, 2, 3])
     cluster[3].stop()
     new = Topic(cluster, "new", [1, 2])
     for topic in (old, new):
         topic.write(*"ab")
-    cluster.kill()
-    cluster[2].replace_disk()
+    cluster[1].kill()
+    erase(cluster[2])
     start_without_waiting(cluster[2], cluster[3])
     wait_for_line(cluster[2], "recover-quorum")
     check(not cluster[2].quorum() and not cluster[3].quorum(), "the voters have elected a leader without the third")
     cluster.start(1).wait_until_in_sync()
     for topic in (old, new):
         topic.check_values("ab")
+
+
+def damaged_log(cluster):
+    """a node with a damaged metadata log names --replace, and returns with it"""
+    topic, node = Topic(cluster, "undamaged", [3, 1, 2]), cluster[3]
+    topic.write("a")
+    node.stop()
+    flip_middle_byte(max(directory_of(node, "__cluster_metadata", 0).glob("*.log")))
+    expect_exit(yeoul("server", node.write_properties()), 1, "--replace")
+    topic.write("b")
+    run_replacement(node)
+    topic.restore_preferred_leader()
+    topic.check_values("ab")
 
 
 def lost_majority(cluster):

@@ -4,12 +4,14 @@ In each scenario, the topic, the group and the transactional id have the same na
 """
 
 import functools
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from copy import copy
 
 from tests.compatibility.clients.with_java import Client as JavaClient
 from tests.harness.batch import TRANSACTIONAL
-from tests.harness.checks import check
+from tests.harness.checks import check, same, wait_until
+from tests.harness.clusters import SECONDS_MAX, error_of
 from tests.harness.isolation import check_none_hangs, read_committed
 from tests.replication.cluster.failover import COORDINATOR_MOVES, TRANSACTION_KEY, coordinator_of
 from tests.replication.cluster.reassignments import move
@@ -18,6 +20,7 @@ from tests.replication.cluster.topics import Topic, expect, retried
 KAFKA = "apache-kafka"
 PROPERTIES = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 500}
 BUSY = COORDINATOR_MOVES | {"CONCURRENT_TRANSACTIONS"}
+RACES = 25
 
 
 @functools.cache
@@ -82,12 +85,14 @@ class RawProducer:
     def adopt(self, response):
         self.identity = self.identity | {key: expect(response)[key] for key in ("producer_id", "producer_epoch")}
 
-    def produce(self, text, sequence=0, version=12):
+    def produce_request(self, text, sequence=0, version=12):
         producer = self.identity["producer_id"], self.identity["producer_epoch"], sequence
         api, _, fields = self.topic.produce_request(text, producer=producer, attributes=TRANSACTIONAL)
+        return api, version, fields | {"transactional_id": self.topic.name}
 
+    def produce(self, text, sequence=0, version=12):
         def request(node):
-            return node.ask(api, version, fields | {"transactional_id": self.topic.name})["responses"][0]["partition_responses"][0]
+            return node.ask(*self.produce_request(text, sequence, version))["responses"][0]["partition_responses"][0]
         return retried(self.topic.cluster, lambda: self.topic.at_leader(request), BUSY | {"NOT_ENOUGH_REPLICAS"})
 
     def end(self, committed):
@@ -222,6 +227,35 @@ def unverified_batch(cluster):
     expect(RawProducer(topic).produce("hanging", version=10), "INVALID_TXN_STATE")
     topic.write("a")
     check_committed(topic, "a")
+
+
+def racing_aborts(cluster):
+    """no transaction stays open if its abort races with its first batch"""
+    for count in range(RACES):
+        for version in (4, 5):
+            for is_added in (False, True):
+                race_with_abort(cluster, f"race-{count}-{version}-{is_added}", version, is_added)
+    check_none_hangs(cluster)
+
+
+def race_with_abort(cluster, name, version, is_added):
+    """The leader is not the coordinator, so the marker can overtake the verification. Each race needs its own producer, because
+    a later marker would end a hanging transaction."""
+    coordinator = coordinator_of(cluster, name, TRANSACTION_KEY)
+    topic = Topic(cluster, name, [coordinator.id % len(cluster.brokers) + 1], {"min.insync.replicas": 1})
+    topic.write("a")
+    producer, leader = RawProducer(topic, timeout_ms=5_000), topic.leader()
+    if is_added:
+        fields = producer.identity | {"topics": [{"name": name, "partitions": [0]}]}
+        added = coordinator.ask("AddPartitionsToTxn", 3, {f"v3_and_below_{key}": value for key, value in fields.items()})
+        same(added["results_by_topic_v3_and_below"][0]["results_by_partition"][0]["partition_error_code"], 0)
+
+    def is_aborted():
+        return error_of(coordinator.ask("EndTxn", version, producer.identity | {"committed": False})) == "NONE"
+    with ThreadPoolExecutor() as pool:
+        sending = pool.submit(leader.ask, *producer.produce_request("aborted"))
+        wait_until(is_aborted, SECONDS_MAX, f"the coordinator aborts {name}", pause=0)
+        sending.result()
 
 
 def moved_partition(cluster):

@@ -1,0 +1,72 @@
+"""Disks that hang, become slow or damage a file. Mounting them needs root."""
+
+import contextlib
+import os
+import subprocess
+
+from tests.harness.mounts import Mounted, make_ext4
+from tests.harness.slow_disk import served_disk
+
+DISK_MEGABYTES = 2048
+
+
+def move_data(node, parent):
+    subprocess.run(["mv", node.data, parent], check=True)
+    node.data = parent / node.data.name
+
+
+@contextlib.contextmanager
+def running_on(cluster, disks):
+    """Restarts the cluster with log directories on other disks, given as {node: path}. Stops it after the block, and moves them back."""
+    cluster.stop()
+    for node, path in disks.items():
+        move_data(node, path)
+    try:
+        cluster.start().wait_until_in_sync()
+        yield
+        cluster.stop()
+    finally:
+        cluster.kill()
+        for node in disks:
+            move_data(node, node.home)
+
+
+def own_disk(node):
+    make_ext4(node.home / "image", DISK_MEGABYTES)
+    return Mounted(node.home / "disk", "-o", "loop,noinit_itable", str(node.home / "image"))
+
+
+@contextlib.contextmanager
+def on_own_disks(cluster):
+    """Each node has a file system of its own during the block."""
+    with contextlib.ExitStack() as mounts, running_on(cluster, {node: mounts.enter_context(own_disk(node)).path for node in cluster.nodes}):
+        yield
+
+
+@contextlib.contextmanager
+def frozen(node):
+    """No write of the node finishes during the block, which must be inside `on_own_disks`."""
+    disk = node.home / "disk"
+    if not disk.is_mount():
+        raise ValueError(f"{disk} is no mount point, so fsfreeze would freeze the disk of this machine")
+    try:
+        subprocess.run(["fsfreeze", "--freeze", disk], check=True)
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", disk], check=False)
+
+
+@contextlib.contextmanager
+def on_served_disk(node):
+    """The node has a small cloud disk during the block. Provides the argument of `slow_disk.degraded`."""
+    with served_disk("100MB") as (path, server), running_on(node.cluster, {node: path}):
+        yield server
+
+
+def flip_middle_byte(path):
+    """Also flushes the change, for readers that bypass the page cache."""
+    with open(path, "r+b") as file:
+        at = path.stat().st_size // 2
+        (byte,) = os.pread(file.fileno(), 1, at)
+        os.pwrite(file.fileno(), bytes([byte ^ 0xFF]), at)
+        os.fsync(file)
