@@ -28,7 +28,8 @@ from pathlib import Path
 
 # Written bytes per second, seconds for a flush, and read bytes per second (0: reads do not wait).
 PROFILES = {"100MB": (100e6, 0.001, 0), "10ms": (200e6, 0.010, 0), "reads": (200e6, 0, 4e6)}
-DEGRADED_FLUSH_SECONDS = 1
+# Just above yeoul.replica.slow.ms. With a second, queued flushes can make the disk count as hanging.
+DEGRADED_FLUSH_SECONDS = 0.6
 NOT_POSSIBLE = 3
 REQUEST_BYTES_MAX = 1 << 20
 # The protocol of include/uapi/linux/fuse.h: operations, flags, and the sizes of the headers.
@@ -176,7 +177,7 @@ def slow_disk(profile):
 
 @contextlib.contextmanager
 def degraded(server):
-    """Each flush of a `served_disk` takes a second during the block. Afterwards, the disk has no delay."""
+    """Each flush of a `served_disk` is very slow during the block. Afterwards, the disk has no delay."""
     server.send_signal(signal.SIGUSR2)
     try:
         yield

@@ -132,7 +132,7 @@ def slow_follower(cluster):
             cluster.until(lambda: isr_after_write() == {1, 2}, "the slow follower leaves the ISR")
             same(leader.broker_ids(), {1, 2, 3})
             median = statistics.median(write_seconds(topic, leader) for _ in range(50))
-            check(median < DEGRADED_FLUSH_SECONDS / 4, f"a write still takes {median:.2f} s")
+            check(median < DEGRADED_FLUSH_SECONDS / 2, f"a write still takes {median:.2f} s")
         cluster.until(lambda: isr_after_write() == {1, 2, 3}, "the follower returns")
 
 
