@@ -4,7 +4,7 @@ import json
 import shlex
 import subprocess
 
-from tests.harness.checks import check, same
+from tests.harness.checks import same
 from tests.harness.clusters import SECONDS_MAX
 from tests.replication.cluster.topics import Topic, expect
 from tests.replication.cluster.voters import expect_exit, yeoul
@@ -75,15 +75,16 @@ def damage_everywhere(cluster):
 
 
 def compacted_leader(cluster):
-    """the leader of a compacted partition with a missing segment hands over, and copies its log again"""
+    """a compacted partition goes to its only whole replica, and the two others copy their logs again"""
     topic = stored(cluster, "table", {"cleanup.policy": "compact"})
     segments(cluster[1], topic)[0].unlink()
+    segments(cluster[2], topic)[0].unlink()
     cluster.start(1)
     cluster.start()
     cluster.until(lambda: scrub(topic)[0] == 0, "the replica is whole")
     report = json.loads(scrub(topic, "--status", "--output", "json")[1])
-    same([(it["broker"], it["state"]) for it in report["damaged"]], [(1, "repaired")])
-    check(topic.leader().id != 1, "the damaged replica still leads")
+    same([(it["broker"], it["state"]) for it in report["damaged"]], [(1, "repaired"), (2, "repaired")])
+    same(topic.leader().id, 3)
     topic.restore_preferred_leader()
     topic.check_values(VALUES)
 

@@ -1,12 +1,12 @@
 //! MoveLeader: a replica asks for another leader. This is not part of Kafka's protocol.
 //!
-//! The request is an AlterPartition with an empty ISR, and with the [`MoveReason`] in place of the leader recovery state. So it needs no
+//! The request is an AlterPartition with the [`MoveReason`] in place of the leader recovery state. Its ISR has at most the successor. It needs no
 //! permission and no connection of its own. A controller of Apache Kafka answers INVALID_REQUEST, because the ISR lacks the leader.
 
 use std::collections::BTreeMap;
 
 use metadata::{Image, Partition};
-use protocol::messages::alter_partition_request::PartitionData as Proposal;
+use protocol::messages::alter_partition_request::{BrokerState, PartitionData as Proposal};
 use protocol::messages::alter_partition_response::PartitionData;
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, MetadataRecord};
 use protocol::{ErrorCode, Uuid};
@@ -22,9 +22,20 @@ const MOVE_INTERVAL_MS: i64 = 600_000;
 pub const PREFERRED_PAUSE_MS: i64 = 3_600_000;
 
 /// Returns the entry of AlterPartition that asks for another leader.
-pub fn leader_move(number: i32, LeaderMove { reason, leader_epoch, partition_epoch }: LeaderMove) -> Proposal {
+pub fn leader_move(
+    number: i32,
+    LeaderMove { reason, successor, leader_epoch, partition_epoch }: LeaderMove,
+) -> Proposal {
     let leader_recovery_state = reason as i8;
-    Proposal { partition_index: number, leader_epoch, partition_epoch, leader_recovery_state, ..Default::default() }
+    let new_isr_with_epochs = Vec::from_iter(successor.map(|broker_id| BrokerState { broker_id, broker_epoch: -1 }));
+    Proposal {
+        partition_index: number,
+        leader_epoch,
+        partition_epoch,
+        leader_recovery_state,
+        new_isr_with_epochs,
+        ..Default::default()
+    }
 }
 
 /// Whether a request is for [`ActiveController::move_leaders`](crate::ActiveController::move_leaders).
@@ -72,14 +83,21 @@ fn move_leader(
     proposal: &Proposal,
 ) -> Result<Decision<PartitionData>, ErrorCode> {
     check_epochs(old, proposal)?;
-    let leader = successor(rules, old, sender, reason).ok_or(ErrorCode::EligibleLeadersNotAvailable)?;
+    let wanted = proposal.new_isr_with_epochs.first().map(|member| member.broker_id);
+    let leader = successor(rules, old, sender, reason, wanted).ok_or(ErrorCode::EligibleLeadersNotAvailable)?;
     let change = rules.change(proposal.partition_index, old, Cause::Move(reason, leader));
     let change = change.ok_or(ErrorCode::UnknownServerError)?;
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
 }
 
-fn successor(rules: &TopicRules<'_>, old: &Partition, sender: i32, reason: MoveReason) -> Option<i32> {
+fn successor(
+    rules: &TopicRules<'_>,
+    old: &Partition,
+    sender: i32,
+    reason: MoveReason,
+    wanted: Option<i32>,
+) -> Option<i32> {
     let mut others = online_followers(rules.image, old);
     match reason {
         _ if old.leader == NO_LEADER => None,
@@ -88,7 +106,9 @@ fn successor(rules: &TopicRules<'_>, old: &Partition, sender: i32, reason: MoveR
             let can_commit = others.clone().count() >= rules.min_insync_replicas().min(old.replicas.len());
             others.find(|id| *id == sender && old.elr.contains(id) && old.isr.len() == 1 && can_commit)
         }
-        MoveReason::Unfit => others.find(|id| old.leader == sender && old.isr.contains(id)),
+        MoveReason::Unfit => {
+            others.find(|id| old.leader == sender && old.isr.contains(id) && wanted.is_none_or(|wanted| wanted == *id))
+        }
     }
 }
 

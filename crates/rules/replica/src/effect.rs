@@ -70,6 +70,8 @@ pub enum Effect {
 pub struct LeaderMove {
     /// The reason, which also determines the new leader.
     pub reason: MoveReason,
+    /// The only in-sync replica that may replace an [unfit](MoveReason::Unfit) leader, if the others can be damaged too.
+    pub successor: Option<i32>,
     /// The leader epoch that must end.
     pub leader_epoch: i32,
     /// The partition epoch on which the request is based.
@@ -84,7 +86,7 @@ pub enum MoveReason {
     /// This follower is in the ELR, and gets no answers from the leader. It wants to lead. The shell sends the request only if the leader
     /// accepts no connection, and enough other replicas do: see [`Replica::peers_needed`](crate::Replica::peers_needed).
     Unreachable = 3,
-    /// This leader is much slower than its followers, or its log has a hole. Any other in-sync replica should lead.
+    /// This leader is much slower than its followers, or its log has a hole. Another in-sync replica should lead.
     Unfit = 4,
 }
 

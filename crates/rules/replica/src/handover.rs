@@ -13,6 +13,8 @@ pub(crate) struct Handover {
     /// The end of the records that the leader may have acknowledged without its followers.
     pub(crate) end_offset: i64,
     pub(crate) started_ms: i64,
+    /// `None` lets the controller choose.
+    pub(crate) successor: Option<i32>,
 }
 
 impl Handover {

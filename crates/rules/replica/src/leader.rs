@@ -129,13 +129,13 @@ impl Leader {
         let slowest_ms = self.in_sync_followers().map(|follower| follower.confirmation_ms).max();
         let Some(slowest_ms) = slowest_ms.filter(|_| has_new_records) else { return };
         if self.lateness.add(now.uptime_ms, write_ms - slowest_ms, settings) {
-            self.hand_over(now);
+            self.hand_over(now, None);
         }
     }
 
-    pub(crate) fn hand_over(&mut self, now: Now) {
+    pub(crate) fn hand_over(&mut self, now: Now, successor: Option<i32>) {
         if self.isr.committed().len() > 1 && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
-            self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms });
+            self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms, successor });
         }
     }
 

@@ -178,7 +178,9 @@ impl Replica {
 
     fn move_leader(&mut self, reason: MoveReason) {
         let (leader_epoch, partition_epoch) = (self.leader_epoch, self.partition_epoch);
-        self.effects.push_back(Effect::MoveLeader(LeaderMove { reason, leader_epoch, partition_epoch }));
+        let successor =
+            if let Role::Leader(leader) = &self.role { leader.handover.and_then(|it| it.successor) } else { None };
+        self.effects.push_back(Effect::MoveLeader(LeaderMove { reason, successor, leader_epoch, partition_epoch }));
     }
 
     /// Notes that the controller cannot move a leader on request. An eligible follower then keeps its records for a limited time.
@@ -200,10 +202,10 @@ impl Replica {
         }
     }
 
-    /// Lets a leader with a hole give the partition to another in-sync replica. It tries this once in 10 minutes.
-    pub fn hand_over(&mut self, now: Now) {
+    /// Lets a leader with a hole give the partition to a whole in-sync replica. It tries this once in 10 minutes.
+    pub fn hand_over(&mut self, now: Now, successor: i32) {
         if let Role::Leader(leader) = &mut self.role {
-            leader.hand_over(now);
+            leader.hand_over(now, Some(successor));
         }
     }
 

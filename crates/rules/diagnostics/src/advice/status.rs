@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{ReportedStep, printable};
 use crate::problem::is_absent;
-use crate::{Broker, BrokerState, Condition, Fault, Problem, Quorum, Sample, Severity};
+use crate::{Broker, BrokerState, Condition, Fault, Problem, Quorum, ReplicaFault, Sample, Severity};
 
 const PROBLEMS_MAX: usize = 100;
 
@@ -15,7 +15,7 @@ const PROBLEMS_MAX: usize = 100;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StatusReport {
-    /// Whether each partition has a leader that accepts messages with acks=all, and no damage stops its consumers for good.
+    /// Whether each partition has a leader that accepts messages with acks=all, and no damage stops its consumers.
     pub clients_work: bool,
     /// Whether all nodes run and all replicas are in sync, also those of hidden topics. `None` without `Describe` on the cluster.
     pub can_stop_node: Option<bool>,
@@ -146,7 +146,11 @@ impl Sample {
     }
 
     pub(crate) fn clients_work(&self) -> bool {
-        self.totals.health.failing() == 0 && !self.brokers.iter().any(stops_clients)
+        let leader_of = |replica: &ReplicaFault| self.topic(&replica.topic)?.partition(replica.partition)?.leader;
+        let mut faults = self.brokers.iter().flat_map(|broker| &broker.condition.faults);
+        let has_damaged_leader =
+            faults.any(|replica| replica.fault == Fault::Damaged && leader_of(replica) == Some(replica.broker));
+        self.totals.health.failing() == 0 && !has_damaged_leader && !self.brokers.iter().any(stops_clients)
     }
 
     /// Returns the id and the role of each voter, and whether it works.

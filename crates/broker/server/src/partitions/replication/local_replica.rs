@@ -440,8 +440,8 @@ impl LocalReplica {
     }
 
     /// Gives the partition to another in-sync replica, because the log has a hole.
-    pub(crate) fn hand_over(&self) {
-        self.input(Replica::hand_over);
+    pub(crate) fn hand_over(&self, successor: i32) {
+        self.input(|rules, now| rules.hand_over(now, successor));
     }
 
     /// Whether `leader.replication.throttled.rate` applies to a follower now.

@@ -157,20 +157,21 @@ impl Attempt<'_> {
 
     /// Returns the broker from which the replica can copy its whole log. Only a follower outside the ISR can do so, so a leader hands over.
     async fn prepare_new_copy(&self) -> Result<i32, Obstacle> {
-        let (metadata::Partition { leader, replicas, isr, .. }, own) = (self.known, self.scrubber.node.id);
+        let (metadata::Partition { leader, isr, .. }, own) = (self.known, self.scrubber.node.id);
         let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
-        let successor = replicas.iter().copied().find(|id| *id != own && isr.contains(id));
-        let source = if *leader == own { successor.unwrap_or(own) } else { *leader };
-        if source == own || (*leader != own && isr.contains(&own) && isr.len() <= self.partition.in_sync_min) {
+        let sources = Vec::from_iter(isr.iter().copied().filter(|id| *id != own && [own, *id].contains(leader)));
+        if sources.is_empty() || (*leader != own && isr.contains(&own) && isr.len() <= self.partition.in_sync_min) {
             return needs(
                 "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting",
             );
         }
-        if !self.is_whole(source).await {
-            return needs("a leader without damage. Move the leadership to a whole replica, if there is one");
+        for source in sources {
+            if self.is_whole(source).await {
+                self.partition.replica.iter().for_each(|replica| replica.hand_over(source));
+                return Ok(source);
+            }
         }
-        self.partition.replica.iter().filter(|_| *leader == own).for_each(|replica| replica.hand_over());
-        Ok(source)
+        needs("a leader without damage. If no replica is whole, copy the readable records to a new topic")
     }
 
     /// Whether another broker can read all records that this replica has committed.

@@ -110,3 +110,25 @@ fn followers_replace_a_leader_that_only_the_controller_reaches() {
         cluster.await_other_leader(leader, time_max);
     });
 }
+
+#[test]
+fn writes_resume_after_all_disks_have_hung() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        cluster.warm_up();
+        let hang = Duration::from_secs(8);
+        cluster.nodes[1..].iter_mut().for_each(|node| node.hang_disk(uptime() + hang));
+        cluster.run_for(hang);
+    });
+}
+
+#[test]
+fn writes_continue_while_the_controller_is_paused() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        cluster.warm_up();
+        cluster.nodes[0].paused_until = Duration::MAX;
+        cluster.run_for(Duration::from_secs(6));
+        let end = cluster.clients.history.end_offset(0);
+        cluster.run_until("the partition takes writes", |cluster| cluster.clients.history.end_offset(0) > end);
+        cluster.nodes[0].paused_until = uptime();
+    });
+}

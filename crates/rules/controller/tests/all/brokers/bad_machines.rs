@@ -12,7 +12,7 @@ use crate::brokers::shell::{Shell, directory, registration};
 
 fn request(shell: &Shell, broker_id: i32, reason: MoveReason) -> AlterPartitionRequest {
     let metadata::Partition { leader_epoch, partition_epoch, .. } = *shell.partition(0);
-    let partitions = vec![leader_move(0, LeaderMove { reason, leader_epoch, partition_epoch })];
+    let partitions = vec![leader_move(0, LeaderMove { reason, successor: None, leader_epoch, partition_epoch })];
     let topics = vec![alter_partition_request::TopicData { topic_id: shell.topic().id, partitions }];
     AlterPartitionRequest { broker_id, broker_epoch: shell.epoch(broker_id), topics }
 }

@@ -63,7 +63,7 @@ fn a_leader_with_a_hole_tries_to_hand_over_once_in_ten_minutes() {
     let mut leader = leader(&[1, 2]);
     fetched(&mut leader, now(1, 10), fetch(2, 10)).unwrap();
     let asks = [1, 20_000, 600_001].map(|at_ms| {
-        leader.hand_over(now(at_ms, 10));
+        leader.hand_over(now(at_ms, 10), 2);
         leader.tick(now(at_ms, 10));
         effects(&mut leader).iter().any(|effect| matches!(effect, Effect::MoveLeader(_)))
     });
