@@ -6,6 +6,8 @@ use crate::{FetchAnswer, FetchPosition, Now, Replica};
 
 /// The time for which a follower waits at a gap, until it learns that it is not eligible. Its metadata is outdated after a pause.
 const GAP_WAIT_MS: i64 = 30_000;
+/// A new copy continues after a shorter pause, even if `delete.retention.ms` is 0.
+const PAUSE_MIN_MS: i64 = 5_000;
 
 /// Describes a compacted log whose leader has removed one of the next records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +26,36 @@ impl Gap {
     }
 }
 
+/// The follower began with an empty log, and has not caught up since. Its records are as young as its fetches, whatever their timestamps say.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct NewCopy {
+    answered_ms: i64,
+    /// The longest time between two answers.
+    pause_ms: i64,
+    /// Twice the pause that has ended the previous attempt, so that a copy with regular pauses completes.
+    allowed_pause_ms: i64,
+}
+
+impl NewCopy {
+    /// Returns the state after an answer of the leader.
+    pub(crate) fn answered(copy: Option<NewCopy>, now: Now) -> Option<NewCopy> {
+        let answered_ms = now.uptime_ms;
+        if now.log.is_empty() {
+            let allowed_pause_ms = copy.map_or(PAUSE_MIN_MS, |last| last.allowed_pause_ms.max(2 * last.pause_ms));
+            return Some(NewCopy { answered_ms, pause_ms: 0, allowed_pause_ms });
+        }
+        copy.map(|copy| NewCopy { answered_ms, pause_ms: copy.longest_pause_ms(now), ..copy })
+    }
+
+    fn longest_pause_ms(&self, now: Now) -> i64 {
+        self.pause_ms.max(now.uptime_ms - self.answered_ms)
+    }
+
+    fn has_paused(&self, now: Now, gap: Gap) -> bool {
+        self.longest_pause_ms(now) >= self.allowed_pause_ms.max(gap.delete_retention_ms / 2)
+    }
+}
+
 impl Replica {
     /// Asks for a new copy, because the log has a hole and broker `leader` has none. Unless that broker leads, this ends the wish.
     ///
@@ -39,12 +71,13 @@ impl Replica {
         if let (Role::Follower(follower), FetchAnswer::Records { high_watermark, .. }) = (&mut self.role, answer)
             && follower.awaits(position)
             && gap.can_hide_deletion()
-            && !self.is_new_copy
+            && self.new_copy.is_none_or(|copy| copy.has_paused(now, gap))
             && !now.log.is_empty()
         {
             follower.answered_ms = now.uptime_ms;
             // The leader has committed without this follower, so no earlier fetch can return it to the ISR.
             if !self.is_electable && high_watermark > now.log.end {
+                self.new_copy = NewCopy::answered(self.new_copy, now);
                 return self.effects.push_back(follower.start_anew(&now.log));
             }
             if now.uptime_ms - *follower.at_gap_since_ms.get_or_insert(now.uptime_ms) < GAP_WAIT_MS {

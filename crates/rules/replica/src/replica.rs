@@ -7,6 +7,7 @@ use protocol::ErrorCode;
 use crate::follower::Follower;
 use crate::isr::{Isr, Rejection};
 use crate::leader::Leader;
+use crate::new_copy::NewCopy;
 use crate::{
     AlteredIsr, Broker, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LeaderMove, LogOffsets,
     MoveReason, Now, PartitionState, Settings,
@@ -44,8 +45,7 @@ pub struct Replica {
     pub(crate) role: Role,
     /// The leader whose log should replace the log of this follower.
     pub(crate) wants_copy_of: Option<i32>,
-    /// Whether the follower began with an empty log, and has not caught up since. It has no old records that a gap could delete.
-    pub(crate) is_new_copy: bool,
+    pub(crate) new_copy: Option<NewCopy>,
     /// Number of the last AlterPartition request.
     last_request: u64,
     pub(crate) effects: VecDeque<Effect>,
@@ -68,7 +68,7 @@ impl Replica {
             awaited_end: 0,
             role: Role::Idle,
             wants_copy_of: None,
-            is_new_copy: false,
+            new_copy: None,
             last_request: 0,
             effects: VecDeque::new(),
         }
@@ -92,7 +92,7 @@ impl Replica {
         assert!(new >= old, "the metadata lowers the leader epoch from {old} to {new}");
         self.set_high_watermark_within(&now.log);
         self.is_in_sync = partition.isr.contains(&self.broker_id);
-        self.is_new_copy &= !self.is_in_sync;
+        self.new_copy.take_if(|_| self.is_in_sync);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
         (self.has_elr, self.replica_count) = (!partition.elr.is_empty(), partition.replicas.len());
         self.wants_copy_of.take_if(|leader| partition.leader != Some(*leader) || now.log.is_empty());
@@ -276,7 +276,7 @@ impl Replica {
             follower.answered_ms = now.uptime_ms;
         }
         let leader_lacks = follower.leader_lacks(&now.log, answer, self.high_watermark);
-        if follower.probes && (leader_lacks || self.is_electable) {
+        if follower.probes && (leader_lacks || self.is_electable || self.wants_copy_of.is_none()) {
             (follower.probes, self.wants_copy_of) = (false, None);
             return self.effects.extend(follower.continue_fetching(&now.log, false));
         }
@@ -289,7 +289,7 @@ impl Replica {
         }
         if let FetchAnswer::Records { empty, high_watermark, .. } = answer {
             let has_caught_up = self.is_in_sync || (empty && now.log.end >= high_watermark);
-            self.is_new_copy = (self.is_new_copy || now.log.is_empty()) && !has_caught_up;
+            self.new_copy = NewCopy::answered(self.new_copy, now).filter(|_| !has_caught_up);
         }
         let effect = follower.answered(&now.log, answer);
         self.adopt_leader_offsets(&now.log);

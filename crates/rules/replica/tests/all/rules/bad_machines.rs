@@ -151,7 +151,7 @@ fn a_follower_that_catches_up_is_not_slow() {
     let mut load = Load::new(&[1, 2]);
     for _ in 0..60 {
         let now = load.run(1, 1, &[(2, 5)]).at(999);
-        fetched(&mut load.leader, now, fetch(3, now.log.end - 1)).expect("the position is valid");
+        fetched(&mut load.leader, now, fetch(3, now.log.end - 5)).expect("the position is valid");
         assert_eq!(load.leader.slow_followers(now.uptime_ms).count(), 0);
     }
 }

@@ -119,3 +119,15 @@ fn a_new_copy_accepts_the_gaps_of_any_leader_until_it_is_in_sync() {
     follower.role_changed(now(7, 10), &next(&[1, 3]));
     assert!(matches!(meets(&mut follower, now(8, 10), RECORDS, OLD), Effect::StartAnew { .. }));
 }
+
+#[test]
+fn a_long_pause_restarts_a_new_copy_but_regular_pauses_do_not() {
+    let mut follower = out_of_sync();
+    assert_eq!(meets(&mut follower, now(0, 10), RECORDS, OLD), START_ANEW);
+    for (start_ms, effect) in [(0, START_ANEW), (9_000, APPEND)] {
+        follower.truncated(now(start_ms, 0), 5);
+        assert_eq!(meets(&mut follower, now(start_ms, 0), RECORDS, OLD), APPEND);
+        follower.log_flushed(now(start_ms, 10));
+        assert_eq!(meets(&mut follower, now(start_ms + 9_000, 10), RECORDS, OLD), effect);
+    }
+}
