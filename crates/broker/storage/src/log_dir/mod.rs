@@ -119,17 +119,18 @@ impl LogDir {
             return update_existing(log, id, config);
         }
         self.check_online()?;
-        self.finish_deletions(&mut self.deletions.lock())?;
-        let mut logs = self.context.logs.write();
-        if let Some(log) = logs.get(&partition) {
-            return update_existing(log.clone(), id, config);
+        // This lock also orders the creations. The list stays unlocked, because its readers must not wait for a disk that hangs.
+        let mut deletions = self.deletions.lock();
+        self.finish_deletions(&mut deletions)?;
+        if let Some(log) = self.log(&partition) {
+            return update_existing(log, id, config);
         }
         self.check_unopened(id)?;
         let dir = self.context.dir.join(id.dir_name());
         self.make_dir(&dir, id)?;
         let log = Log::create(self.context.clone(), id.clone(), dir, config, 0);
-        logs.insert(partition, log.clone());
-        drop(logs);
+        let log = self.context.logs.write().entry(partition).or_insert(log).clone();
+        drop(deletions);
         self.context.request_journal_for_logs();
         Ok(log)
     }
