@@ -98,9 +98,7 @@ impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
         self.prepare()?;
-        // A new segment would turn the missing end of a file into a gap.
-        let shortened = self.log.segments_from(0).into_iter().filter(|it| self.log.check_continues(it).is_err());
-        let (mut skipped, mut unreadable) = (shortened.map(|segment| segment.base_offset()).collect::<Skipped>(), None);
+        let (mut skipped, mut unreadable) = (self.shortened()?, None);
         loop {
             match self.run_without(&skipped) {
                 Err(CleanError::Unreadable { segment, offset, source }) if skipped.insert(segment) => {
@@ -116,6 +114,18 @@ impl Cleaning<'_> {
                 }
             }
         }
+    }
+
+    /// A new segment would turn the missing end of a file into a gap.
+    fn shortened(&self) -> Result<Skipped, CleanError> {
+        let mut shortened = Skipped::new();
+        for segment in self.log.segments_from(0) {
+            match self.log.check_continues(&segment) {
+                Err(SegmentError::Corrupt { .. }) => _ = shortened.insert(segment.base_offset()),
+                checked => checked?,
+            }
+        }
+        Ok(shortened)
     }
 
     /// Stores the offsets that a start needs after this cleaning, and proves the producer state and the transaction indexes.

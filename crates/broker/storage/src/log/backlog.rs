@@ -23,6 +23,8 @@ pub(super) struct Backlog {
     pub(super) urgent_proof: Queued,
     /// The cleaner or a repair is writing new segments.
     pub(super) rewrite: Queued,
+    /// The next start will complete a failed replacement of segments.
+    pub(super) replacement: Queued,
 }
 
 impl Backlog {

@@ -163,7 +163,8 @@ impl Log {
     /// because the next start needs its files.
     pub(crate) fn rewriting<T>(&self, work: impl FnOnce() -> Result<T, CleanError>) -> Result<T, CleanError> {
         let result = self.backlog.rewrite.enter().then(work).ok_or(CleanError::Canceled)?;
-        self.backlog.rewrite.set(matches!(result, Err(CleanError::Replace(_))));
+        self.backlog.replacement.set(matches!(result, Err(CleanError::Replace(_))));
+        self.backlog.rewrite.set(self.backlog.replacement.get());
         result
     }
 

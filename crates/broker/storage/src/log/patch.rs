@@ -118,12 +118,12 @@ pub(super) fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u
     Batches::new(records).map_while(|batch| batch.ok().filter(|(_, bytes)| verify(bytes).is_ok()))
 }
 
-/// The marker has the producer's current epochs, so that a replica that copies it still fences the older ones.
+/// The marker has the producer's current epochs, so that a replica that copies it still fences the older ones. Its time is
+/// unknown, and a late one would mislead retention and the search by timestamp.
 fn abort_marker(producer_id: i64, producers: &[ProducerEntry]) -> Bytes {
     let known = producers.iter().find(|known| known.producer_id == producer_id);
-    let (timestamp, epoch, coordinator_epoch) =
-        known.map_or((0, 0, 0), |it| (it.timestamp, it.epoch, it.coordinator_epoch));
-    end_txn_marker(timestamp, producer_id, epoch, false, coordinator_epoch)
+    let (epoch, coordinator_epoch) = known.map_or((0, 0), |it| (it.epoch, it.coordinator_epoch));
+    end_txn_marker(0, producer_id, epoch, false, coordinator_epoch)
 }
 
 /// Builds a batch that uses up to this many offsets.

@@ -161,6 +161,10 @@ impl Repair {
         let _repairing = log.context.repairing.lock();
         match log.rewriting(|| self.rewrite(dir)) {
             Ok(saved) => Ok(Applied::Done(saved)),
+            Err(CleanError::Canceled) if log.backlog.replacement.get() => Err(StorageError::io(
+                log.dir(),
+                std::io::Error::other("an earlier replacement has failed. Restart the broker"),
+            )),
             Err(CleanError::Canceled) => Ok(Applied::Postponed),
             Err(CleanError::Replace(error)) => Err(error).inspect_err(|error| log.handle_disk_error(error)),
             Err(CleanError::Storage(error)) => Err(error),
@@ -179,7 +183,8 @@ impl Repair {
             segment.size() == 0
                 || self.patches.iter().any(|patch| !patch.hole.positions.is_empty() || patch.hole.missing_bytes > 0)
         });
-        let aborted = original.as_ref().map_or(Some(Vec::new()), |original| original.aborted().ok().flatten());
+        let aborted =
+            original.as_ref().map_or(Some(Vec::new()), |original| original.aborted_before_damage().ok().flatten());
         self.complete_patches(aborted.as_deref().unwrap_or_default());
         let first = self.batches().next().map(|(header, _)| header.base_offset);
         let base_offset = original.as_ref().map(|it| it.base_offset()).or(first).ok_or(CleanError::Canceled)?;

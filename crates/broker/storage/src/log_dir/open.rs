@@ -345,12 +345,13 @@ impl LogDir {
         if has_saved_files || recovery.saved_bytes > 0 {
             report.saved_dirs.push(self.move_saved_files(&log)?);
         }
+        let log_end_offset = log.log_end_offset();
         if log.id().topic_id == Uuid::METADATA_TOPIC_ID {
             // Without these records, the broker would set the partitions of the newest topics aside as strays.
-            report.lost_records.missing.add(partition.clone(), log.log_end_offset()..flushed_end);
-        } else if log.log_end_offset() < flushed_end {
+            report.lost_records.missing.add(partition.clone(), log_end_offset..flushed_end);
+        } else if log_end_offset < flushed_end {
             tracing::error!(
-                %partition, log_end_offset = log.log_end_offset(), flushed_end,
+                %partition, log_end_offset, flushed_end,
                 "the log has lost its last records, because a file is shortened or missing. A follower copies them again. Without another \
                  replica, new records get their offsets"
             );

@@ -147,8 +147,7 @@ impl Segment {
 
     /// Returns the proof if its last batch is in the log file.
     fn load_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
-        let file = self.load(names::TRANSACTION_PROOF)?;
-        let Ok(proof) = transaction_proof::decode(&file, self.partition_dir.stamp) else { return Ok(None) };
+        let Some(proof) = self.stored_proof()? else { return Ok(None) };
         let LastBatch { position, end_position, .. } = proof.last_batch;
         if end_position <= self.size()
             && self.header_at(position)?.is_ok_and(|header| LastBatch::at(position, &header) == proof.last_batch)
@@ -163,9 +162,22 @@ impl Segment {
 
     /// Returns the size that the log file had when the proof was written.
     pub(super) fn proven_size(&self) -> Option<u64> {
-        let proof =
-            transaction_proof::decode(&self.load(names::TRANSACTION_PROOF).ok()?, self.partition_dir.stamp).ok()?;
-        Some(proof.last_batch.end_position)
+        Some(self.stored_proof().ok()??.last_batch.end_position)
+    }
+
+    /// Like [`aborted`](Segment::aborted), but also if a hole has taken the last batch, to which the proof refers.
+    pub(crate) fn aborted_before_damage(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
+        let hole = self.findings().and_then(|found| found.holes.last().cloned()).unwrap_or_default();
+        let ends_in_hole = |TransactionProof { last_batch, .. }: &TransactionProof| {
+            let former_size = self.size() + hole.missing_bytes;
+            hole.offsets.contains(&(last_batch.end_offset - 1)) && last_batch.end_position == former_size
+        };
+        let Some(proof) = self.stored_proof()?.filter(ends_in_hole) else { return self.aborted() };
+        Ok(proof.entries.entries_in(&self.load(names::TRANSACTION_INDEX)?).map(|entries| self.decode(entries)))
+    }
+
+    fn stored_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
+        Ok(transaction_proof::decode(&self.load(names::TRANSACTION_PROOF)?, self.partition_dir.stamp).ok())
     }
 
     /// Returns the offset of the last marker in the index file, with or without a proof.

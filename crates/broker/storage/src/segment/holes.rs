@@ -15,8 +15,9 @@ use crate::files::is_failure;
 const STEP_BYTES: u64 = 4 << 20;
 /// After a failed read, a scan continues about this far behind it.
 const UNREADABLE_BYTES: usize = 1 << 20;
-/// A segment remembers this many reads.
-const READS_MAX: usize = 16;
+
+/// The positions of the last reads of a log file, from the newest on.
+pub(super) type RecentReads = [u64; 16];
 
 /// The damaged or missing batches between two valid ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -213,8 +214,10 @@ impl Segment {
 
     /// Notes a read. Returns whether it is at least the third recent one at this position.
     pub(crate) fn is_read_again(&self, position: u64) -> bool {
-        let reads = &mut self.state.write().recent_reads;
-        *reads = std::iter::once(position).chain(reads.iter().copied()).take(READS_MAX).collect();
+        let mut state = self.state.write();
+        let reads = state.recent_reads.get_or_insert_with(|| Box::new([u64::MAX; _]));
+        reads.rotate_right(1);
+        reads[0] = position;
         reads.iter().filter(|read| **read == position).count() >= 3
     }
 

@@ -166,7 +166,7 @@ struct State {
     /// Size of the appended batches.
     size: u64,
     next_offset: i64,
-    bytes_since_index: u64,
+    bytes_since_index: u32,
     /// Largest timestamp of the first batch. `None` if there is no batch or it was not read yet.
     first_timestamp: Option<i64>,
     /// `None` if there is no batch with a timestamp, or the segment was not searched yet.
@@ -185,8 +185,7 @@ struct State {
     evicted_bytes: u64,
     unchecked: Unchecked,
     findings: Option<Arc<Findings>>,
-    /// The positions of the last reads of the file.
-    recent_reads: Box<[u64]>,
+    recent_reads: Option<Box<holes::RecentReads>>,
 }
 
 impl State {
@@ -207,7 +206,7 @@ impl State {
             evicted_bytes: 0,
             unchecked: Unchecked::below(size),
             findings: None,
-            recent_reads: Box::default(),
+            recent_reads: None,
         }
     }
 
@@ -215,11 +214,11 @@ impl State {
     fn append(&mut self, base_offset: i64, batch: &BatchHeader, index_interval_bytes: u32) -> u64 {
         let position = self.size;
         self.note_timestamp(batch);
-        if self.bytes_since_index > u64::from(index_interval_bytes) {
+        if self.bytes_since_index > index_interval_bytes {
             self.index(base_offset, batch, position);
             self.bytes_since_index = 0;
         }
-        self.bytes_since_index += batch.size_in_bytes() as u64;
+        self.bytes_since_index = self.bytes_since_index.saturating_add(batch.size_in_bytes() as u32);
         self.size += batch.size_in_bytes() as u64;
         self.next_offset = batch.next_offset();
         self.last_batch = Some(LastBatch::at(position, batch));

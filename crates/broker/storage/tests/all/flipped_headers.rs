@@ -312,9 +312,11 @@ fn a_read_in_a_gap_at_the_end_of_the_segments_continues_in_memory() {
     // Compaction removes the last batch of the first segment. The second segment is empty.
     let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
     store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
+    stopped.disk.remove_file(&stopped.log_files(names::TRANSACTION_PROOF)[0]).unwrap();
     let (_dir, log, _) = stopped.start();
     log.become_leader(info().leader_epoch).unwrap();
     append(&log, 5..6, 10);
+    log.update_config(storage::LogConfig { compacted: true, ..storage::LogConfig::default() });
     assert_eq!(read_all(&log, 0).iter().map(|(offset, _)| *offset).collect::<Vec<_>>(), [0, 2, 4, 8]);
 }
 

@@ -223,6 +223,17 @@ fn a_shortened_segment_of_a_compacted_log_or_a_single_replica_exposes_no_aborted
 }
 
 #[sim::test]
+fn the_accepted_loss_of_the_end_of_a_segment_keeps_its_abort() {
+    let batches = with_abort_at(8);
+    let size = batches[..8].concat().len() as u64;
+    let cut = |it: &Replica| it.disk.open(&it.segments()[0], OpenMode::Existing)?.set_len(size);
+    let replica = Replica::with(&batches).restart(|it| cut(it).unwrap());
+    replica.scan();
+    replica.repair(&[]).unwrap();
+    assert!(read_end_txn(&replica.stored()[8]).unwrap().is_some());
+}
+
+#[sim::test]
 fn files_that_are_deleted_or_shortened_under_a_running_broker_return() {
     let replica = Replica::with(&batches());
     replica.disk.open(&replica.segments()[0], OpenMode::Existing).unwrap().set_len(1_000).unwrap();
