@@ -27,7 +27,7 @@ Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defa
 LAYOUTS = {
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
     "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
-    "damage": Layout(damage.SCENARIOS, SEPARATE, kinds=["yeoul"] * 4),
+    "damage": Layout(damage.SCENARIOS, SEPARATE, damage.PROPERTIES, ["yeoul"] * 4),
     "elections": Layout(elections.SCENARIOS, SEPARATE),
     "transactions": Layout(transactions.SCENARIOS, SEPARATE, transactions.PROPERTIES),
     "failover": Layout(failover.SCENARIOS, [COMBINED] * 3, failover.PROPERTIES),

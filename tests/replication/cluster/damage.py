@@ -13,6 +13,7 @@ from tests.replication.cluster.voters import expect_exit, yeoul
 SMALL_SEGMENTS = {"segment.index.bytes": 60, "index.interval.bytes": 1, "min.insync.replicas": 2}
 VALUES = [f"value-{number:02}" for number in range(30)]
 HEADER_BYTES = 61
+PROPERTIES = {"log.cleaner.backoff.ms": 200}
 
 
 def segments(node, topic):
@@ -89,4 +90,21 @@ def compacted_leader(cluster):
     topic.check_values(VALUES)
 
 
-SCENARIOS = [damaged_leader, damage_everywhere, compacted_leader]
+def outdated_follower(cluster):
+    """after a long absence, a follower gives its leader the last copy of a record before it copies the compacted log again"""
+    compacted = {"cleanup.policy": "compact", "delete.retention.ms": 1, "min.cleanable.dirty.ratio": 0, "min.insync.replicas": 1}
+    topic = Topic(cluster, "absence", [1, 2], SMALL_SEGMENTS | compacted)
+    for value in VALUES[:10]:
+        topic.write(value, key=value)
+    cluster[2].stop()
+    topic.write(*VALUES[10:], key="replaced")
+    cluster.until(lambda: topic.records()[10].offset > 10, "the leader has compacted its log")
+    cluster[1].stop()
+    damage(cluster[1], topic, 1)
+    cluster.start(1)
+    cluster.start().wait_until_in_sync()
+    same([record.value.decode() for record in topic.records()[:10]], VALUES[:10])
+    topic.delete()
+
+
+SCENARIOS = [damaged_leader, damage_everywhere, compacted_leader, outdated_follower]

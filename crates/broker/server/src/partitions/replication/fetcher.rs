@@ -124,7 +124,8 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
         was_interrupted = fetched.is_none();
         match fetched {
             Some(Ok(response)) => {
-                store(fetcher.read(response).await).await;
+                let answers = fetcher.read(response).await;
+                store(&fetcher.node, id.leader, answers).await;
                 fetcher.work = (id.lane == Lane::Reassignment).then(|| sent.elapsed());
             }
             Some(Err(failure)) => fetcher.pause_after(&failure, &inbox).await,
@@ -349,7 +350,7 @@ fn records_in(records: Records, small_parts: &mut SmallParts) -> Bytes {
 }
 
 /// Passes the answers to the replicas, and waits for the flush. The replicas then put their new positions into the inbox.
-async fn store(answers: Vec<Answered>) {
+async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     let Some(first) = answers.first() else { return };
     let acknowledgements = first.replica.directory().acknowledgements;
     let (mut appended, mut diverged) = (Vec::new(), Vec::new());
@@ -361,7 +362,7 @@ async fn store(answers: Vec<Answered>) {
         }
     }
     if !diverged.is_empty() {
-        tokio::spawn(truncations::run(diverged));
+        tokio::spawn(truncations::run(Arc::clone(node), leader, diverged));
     }
     // After a failed flush, the log discards the records, and the follower fetches them again.
     let _ = acknowledgements.wait(appended).await;

@@ -22,7 +22,7 @@ use super::fetch_plan::FAILURES_BEFORE_WARNING;
 use super::fetcher::FetcherId;
 use super::lanes::{FetcherLink, Lane};
 use super::proposals::Proposal;
-use super::truncations::Truncation;
+use super::truncations::{Cut, Truncation};
 use super::{PartitionId, Shared};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::internal_topics::is_internal;
@@ -249,6 +249,7 @@ impl LocalReplica {
     /// `records` are the records in the leader's answer, if the input was an answer.
     fn execute(&self, state: &mut State, records: &Bytes) -> Option<DiskWork> {
         let mut work = None;
+        let cut = |offset, leader_epoch, cut| Some(DiskWork::Truncate(Truncation { offset, leader_epoch, cut }));
         while let Some(effect) = state.rules.next_effect() {
             match effect {
                 Effect::Fetch { position, backoff, .. } => {
@@ -256,13 +257,9 @@ impl LocalReplica {
                     state.fetcher.iter_mut().for_each(|fetcher| fetcher.fetch(&self.shared, position, state.failures));
                 }
                 Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
-                Effect::Truncate { offset, leader_epoch }
-                | Effect::StartAgainAt { offset, leader_epoch }
-                | Effect::StartAnew { offset, leader_epoch } => {
-                    let restarts = !matches!(effect, Effect::Truncate { .. });
-                    let starts_anew = matches!(effect, Effect::StartAnew { .. });
-                    work = Some(DiskWork::Truncate(Truncation { offset, leader_epoch, restarts, starts_anew }));
-                }
+                Effect::Truncate { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::End),
+                Effect::StartAgainAt { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::All),
+                Effect::StartAnew { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::NewCopy),
                 Effect::RaiseLogStart { offset } => {
                     // After a failure, the next tick repeats the effect.
                     state.new_log_start = self.log().follow_log_start(offset).ok().flatten();

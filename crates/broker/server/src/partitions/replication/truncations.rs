@@ -3,10 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use protocol::ErrorCode;
 use storage::{AppendError, Log};
 
 use super::LocalReplica;
 use crate::log_dirs::directories::OpenDirectory;
+use crate::node::Node;
+use crate::partitions::scrub::offers;
 
 /// The delay before a failed truncation is repeated.
 const RETRY: Duration = Duration::from_secs(1);
@@ -16,17 +19,42 @@ pub(super) struct Truncation {
     /// The new log end offset.
     pub(super) offset: i64,
     pub(super) leader_epoch: i32,
-    /// Whether the log loses all records, and also starts at the offset.
-    pub(super) restarts: bool,
-    /// Whether the follower copies the removed records again, so that none is lost.
-    pub(super) starts_anew: bool,
+    pub(super) cut: Cut,
+}
+
+/// The records that a truncation removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cut {
+    /// Those from the offset on.
+    End,
+    /// All of them. The log then starts at the offset.
+    All,
+    /// Like `All`, but the follower copies them again, so that none is lost.
+    NewCopy,
 }
 
 /// Truncations in the same log directory.
 pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 
+/// Truncates followers of broker `leader`. A new copy waits while the leader has damage, because the follower can have the last copy.
+pub(super) async fn run(node: Arc<Node>, leader: i32, truncations: Truncations) {
+    let (mut copies, others): (Truncations, _) = truncations.into_iter().partition(|(_, it)| it.cut == Cut::NewCopy);
+    tokio::spawn(save_and_truncate(others));
+    while !copies.is_empty() {
+        for (replica, truncation) in std::mem::take(&mut copies) {
+            let is_needed = replica.is_in_epoch(truncation.leader_epoch)
+                && offers::verify(&node, leader, replica.id, &replica.log()).await == Err(ErrorCode::KafkaStorageError);
+            match is_needed {
+                true => copies.push((replica, truncation)),
+                false => save_and_truncate(vec![(replica, truncation)]).await,
+            }
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
 /// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
-pub(super) async fn run(mut truncations: Truncations) {
+async fn save_and_truncate(mut truncations: Truncations) {
     truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
     let mut has_warned = false;
     while !truncations.is_empty() {
@@ -44,19 +72,19 @@ pub(super) async fn run(mut truncations: Truncations) {
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.
 fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bool {
-    let Truncation { offset, leader_epoch, starts_anew, .. } = *truncation;
-    let log = replica.log();
+    let Truncation { offset, leader_epoch, cut } = *truncation;
+    let (log, starts_anew) = (replica.log(), cut == Cut::NewCopy);
     if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
         return true;
     }
-    let (partition, dir) = (log.id(), replica.directory().dir);
+    let (partition, from, dir) = (log.id(), log.log_end_offset(), replica.directory().dir);
     let saved = if starts_anew { dir.save_before_new_copy(&log) } else { dir.save_before_truncation(&log, offset) };
     match &saved {
         Ok(Some(dir)) if starts_anew => {
             tracing::info!(%partition, dir = %dir.display(), "this directory keeps the follower's old log for 7 days");
         }
         Ok(Some(dir)) => tracing::error!(
-            %partition, from = log.log_end_offset(), to = offset, dir = %dir.display(),
+            %partition, from, to = offset, dir = %dir.display(),
             "the follower truncates committed records, which the leader lacks after an unclean election or a restored backup. This \
              directory keeps them for 7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
         ),
@@ -87,14 +115,14 @@ async fn truncate(truncations: Truncations) {
 
 fn report(log: &Log, truncation: &Truncation) {
     let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
-    if truncation.starts_anew {
+    if truncation.cut == Cut::NewCopy {
         tracing::warn!(
             %partition,
             "the follower copies its whole log again, because the log is damaged or may lack tombstones after a long absence. No record is lost"
         );
     } else if to < from {
         tracing::info!(%partition, from, to, "the follower truncates records that the leader does not have");
-    } else if truncation.restarts {
+    } else if truncation.cut == Cut::All {
         tracing::info!(%partition, from, to, "the follower continues at the leader's log start offset");
     }
 }
@@ -105,8 +133,8 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
     let _truncating = directory.truncating.lock();
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
-    for (replica, Truncation { offset, leader_epoch, restarts, .. }) in current {
-        let start = if *restarts { Some(*offset) } else { start_of_new_copy(replica, *offset)? };
+    for (replica, Truncation { offset, leader_epoch, cut }) in current {
+        let start = if *cut == Cut::End { start_of_new_copy(replica, *offset)? } else { Some(*offset) };
         match start.map(|start| replica.log().restart_at(start, *leader_epoch)) {
             None => shortened.push((replica.log(), *offset, *leader_epoch)),
             Some(Ok(()) | Err(AppendError::Leadership(_))) => {}

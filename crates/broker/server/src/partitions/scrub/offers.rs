@@ -1,13 +1,14 @@
 //! Reads another replica for a repair, with Inspect. Unlike Fetch, this also reads a replica outside the ISR, and says where its hole ends.
 //!
 //! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the [`Offer`] (u8), and then its
-//! batches or its offset (i64).
+//! batches or its offset (i64). For a negative offset, it reports the first known hole, with its start.
 
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use protocol::records::Batches;
 use protocol::{DecodeError, ErrorCode, Reader, Writer};
-use storage::Offer;
+use storage::{Log, Offer};
 
 use crate::node::Node;
 use crate::node::inspect::Kind;
@@ -15,23 +16,49 @@ use crate::partitions::ServedPartitions;
 use crate::partitions::replication::PartitionId;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const FIRST_HOLE: i64 = -1;
 const BATCHES: u8 = 0;
 const LACKS: u8 = 1;
 const DAMAGED: u8 = 2;
 
-/// Returns `None` if the broker does not answer, is Apache Kafka, or cannot read its replica now.
-pub(super) async fn ask(node: &Node, broker: i32, (topic_id, partition): PartitionId, offset: i64) -> Option<Offer> {
+/// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
+pub(super) async fn ask(
+    node: &Node,
+    broker: i32,
+    (topic_id, partition): PartitionId,
+    offset: i64,
+) -> Result<Offer, ErrorCode> {
     let mut request = Writer::new();
     request.uuid(topic_id);
     request.i32(partition);
     request.i64(offset);
-    let mut response = node.inspect(broker, Kind::Offer, request.into_bytes(), TIMEOUT).await.ok()?;
-    match response.try_get_u8().ok()? {
-        BATCHES => Some(Offer::Batches(response)),
-        LACKS => response.try_get_i64().ok().map(Offer::LacksBelow),
-        DAMAGED => response.try_get_i64().ok().map(Offer::DamagedBelow),
+    let mut response = node.inspect(broker, Kind::Offer, request.into_bytes(), TIMEOUT).await?;
+    let offer = match response.try_get_u8() {
+        Ok(BATCHES) => Some(Offer::Batches(response)),
+        Ok(LACKS) => response.try_get_i64().ok().map(Offer::LacksBelow),
+        Ok(DAMAGED) => response.try_get_i64().ok().map(Offer::DamagedBelow),
         _ => None,
+    };
+    offer.ok_or(ErrorCode::CorruptMessage)
+}
+
+/// Checks that another broker can read all records that the own `log` has committed. Damage gives `KAFKA_STORAGE_ERROR`.
+pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, log: &Log) -> Result<(), ErrorCode> {
+    let (mut offset, end) = (log.log_start_offset(), log.high_watermark());
+    // Callers repeat a failed check, which must not read the whole log again.
+    if matches!(ask(node, broker, id, FIRST_HOLE).await?, Offer::DamagedBelow(start) if start < end) {
+        return Err(ErrorCode::KafkaStorageError);
     }
+    while offset < end {
+        let batches = match ask(node, broker, id, offset).await? {
+            Offer::Batches(batches) => batches,
+            Offer::DamagedBelow(_) => return Err(ErrorCode::KafkaStorageError),
+            Offer::LacksBelow(_) => return Err(ErrorCode::OffsetOutOfRange),
+        };
+        let next = Batches::new(&batches).map_while(Result::ok).last().map(|(header, _)| header.next_offset());
+        offset = next.filter(|next| *next > offset).ok_or(ErrorCode::CorruptMessage)?;
+    }
+    Ok(())
 }
 
 /// Answers the request of another broker.
@@ -41,7 +68,11 @@ pub(crate) async fn answer(served: &ServedPartitions, request: Bytes) -> Result<
     let (topic_id, number, offset) = valid.ok_or(ErrorCode::InvalidRequest)?;
     let partition = served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
-    match quorum::spawn_blocking(move || partition.log.offer(offset)).await {
+    let offer = move || match partition.log.holes().first().filter(|_| offset < 0) {
+        Some(hole) => Ok(Offer::DamagedBelow(hole.start)),
+        None => partition.log.offer(offset),
+    };
+    match quorum::spawn_blocking(offer).await {
         Ok(Ok(Offer::Batches(batches))) => response(BATCHES, &batches),
         Ok(Ok(Offer::LacksBelow(offset))) => response(LACKS, &offset.to_be_bytes()),
         Ok(Ok(Offer::DamagedBelow(offset))) => response(DAMAGED, &offset.to_be_bytes()),

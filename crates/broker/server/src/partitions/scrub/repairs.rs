@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use diagnostics::{RepairState, offset_list};
-use protocol::records::Batches;
 use quorum::spawn_blocking;
-use storage::{Applied, Offer, Repair};
+use storage::{Applied, Repair};
 use tokio::time::sleep;
 
 use super::{Finding, POLL, REPORT_MS, Scrubber, offers};
@@ -137,7 +136,7 @@ impl Attempt<'_> {
         others.sort_by_key(|id| !isr.contains(id));
         let (mut lost_below, mut silent) = (i64::MAX, None);
         for broker in others {
-            let offer = offers::ask(node, broker, self.id, offset).await;
+            let offer = offers::ask(node, broker, self.id, offset).await.ok();
             let lacks_below = offer.map(|offer| repair.offer(&offer, isr.contains(&broker) && isr.contains(&node.id)));
             match lacks_below.filter(|below| *below > offset) {
                 _ if repair.wanted() != Some(offset) => return Ok(()),
@@ -166,25 +165,12 @@ impl Attempt<'_> {
             );
         }
         for source in sources {
-            if self.is_whole(source).await {
+            if offers::verify(&self.scrubber.node, source, self.id, &self.partition.log).await.is_ok() {
                 self.partition.replica.iter().for_each(|replica| replica.hand_over(source));
                 return Ok(source);
             }
         }
         needs("a leader without damage. If no replica is whole, copy the readable records to a new topic")
-    }
-
-    /// Whether another broker can read all records that this replica has committed.
-    async fn is_whole(&self, broker: i32) -> bool {
-        let (node, log) = (&self.scrubber.node, &self.partition.log);
-        let (mut offset, end) = (log.log_start_offset(), log.high_watermark());
-        while offset < end {
-            let Some(Offer::Batches(batches)) = offers::ask(node, broker, self.id, offset).await else { return false };
-            let last = Batches::new(&batches).map_while(Result::ok).last();
-            let Some(next) = last.map(|(header, _)| header.next_offset()).filter(|next| *next > offset) else { break };
-            offset = next;
-        }
-        offset >= end
     }
 }
 
