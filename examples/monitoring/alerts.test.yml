@@ -410,3 +410,29 @@ tests:
             exp_annotations:
               summary: "a:9095 had damaged records during the last day"
               description: "Check its disks, and run `yeoul scrub`."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_unusable_leaders{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulLeaderCannotOpenLog, eval_time: 14m}
+      - alertname: YeoulLeaderCannotOpenLog
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 cannot open the files of a partition that it leads"
+              description: "Clients of this partition fail. The log of the broker names the files and the remedy."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_controller_observing{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulControllerIsNoVoter, eval_time: 14m}
+      - alertname: YeoulControllerIsNoVoter
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop, instance: "a:9095"}
+            exp_annotations:
+              summary: "a:9095 is a controller, but no voter"
+              description: "It cannot take over from a failed controller. `yeoul status` says how to add it."

@@ -110,6 +110,22 @@ groups:
           summary: "{{ $labels.instance }} has truncated committed records"
           description: "It keeps a copy for 7 days. `yeoul status` names the directory."
 
+      - alert: YeoulLeaderCannotOpenLog
+        expr: yeoul_unusable_leaders > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot open the files of a partition that it leads"
+          description: "Clients of this partition fail. The log of the broker names the files and the remedy."
+
+      - alert: YeoulControllerIsNoVoter
+        expr: yeoul_controller_observing > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is a controller, but no voter"
+          description: "It cannot take over from a failed controller. `yeoul status` says how to add it."
+
       - alert: YeoulReplicaIsDamaged
         expr: yeoul_damaged_replicas > 0
         for: 5m

@@ -7,7 +7,8 @@ use replica::MoveReason;
 use super::family::{Family, Value};
 use crate::Broker;
 
-const FAULT_METRICS: [(&str, &str, Fault); 6] = [
+const FAULT_METRICS: [(&str, &str, Fault); 7] = [
+    ("yeoul_unusable_leaders", "Partitions that this broker should lead, but cannot open", Fault::UnusableLeader),
     ("yeoul_damaged_replicas", "Replicas with damaged or missing records that wait for their repair", Fault::Damaged),
     (
         "yeoul_irreparable_replicas",
@@ -69,6 +70,11 @@ pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
             "yeoul_controller_blank",
             "Whether this controller has an empty disk, and does not vote yet",
             Value::flag(broker.node.is_blank_controller()),
+        ),
+        gauge(
+            "yeoul_controller_observing",
+            "Whether this controller is not among the voters",
+            Value::flag(broker.node.is_observing_controller()),
         ),
         moves,
     ];
