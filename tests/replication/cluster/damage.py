@@ -107,4 +107,18 @@ def outdated_follower(cluster):
     topic.delete()
 
 
-SCENARIOS = [damaged_leader, damage_everywhere, compacted_leader, outdated_follower]
+def no_whole_replica(cluster):
+    """if a compacted partition has no whole replica, an operator can let its replicas mix their batches"""
+    topic = stored(cluster, "mixture", {"cleanup.policy": "compact"})
+    for node in cluster.brokers:
+        # Without the proof, the size of the damaged batch is unknown.
+        path = segments(node, topic)[node.id]
+        path.write_bytes(path.read_bytes()[:-1])
+        path.with_suffix(".txnproof").unlink()
+    cluster.start().wait_until_in_sync()
+    cluster.until(lambda: "deleted keys can return" in scrub(topic, "--status")[1], "the repair waits")
+    cluster.until(lambda: scrub(topic, "--partition", "0", "--accept-data-loss")[0] == 0, "the replicas are whole")
+    topic.check_values(VALUES)
+
+
+SCENARIOS = [damaged_leader, damage_everywhere, compacted_leader, no_whole_replica, outdated_follower]

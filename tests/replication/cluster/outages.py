@@ -35,18 +35,16 @@ def new_minimum(cluster):
 
 
 def cut_segment(cluster):
-    """an eligible replica with a cut segment does not lead, and returns after the operator deletes its log"""
+    """an eligible replica with a cut segment does not lead, and copies its log again"""
     topic = stop_all_replicas(cluster, "cut")
     damaged = directory_of(cluster[1], topic.name, 0)
     os.truncate(next(damaged.glob("*.log")), 100)
     cluster.start(1)
     topic.wait_for(leader=NO_LEADER, elr={2})
     cluster.start()
-    topic.wait_for(leader=2, isr={2, 3})
+    topic.wait_for(leader=2, isr={1, 2, 3})
     topic.write("d")
     topic.check_values("abcd")
-    cluster[1].stop()
-    shutil.rmtree(damaged)
     topic.restore_preferred_leader()
     topic.check_values("abcd")
 

@@ -32,17 +32,16 @@ pub(crate) struct NewCopy {
     answered_ms: i64,
     /// The longest time between two answers.
     pause_ms: i64,
-    /// Twice the pause that has ended the previous attempt, so that a copy with regular pauses completes.
-    allowed_pause_ms: i64,
+    /// Each restart doubles the allowed pause, so that a copy with regular pauses completes.
+    restarts: u32,
 }
 
 impl NewCopy {
-    /// Returns the state after an answer of the leader.
+    /// Returns the state after the leader has sent records.
     pub(crate) fn answered(copy: Option<NewCopy>, now: Now) -> Option<NewCopy> {
         let answered_ms = now.uptime_ms;
         if now.log.is_empty() {
-            let allowed_pause_ms = copy.map_or(PAUSE_MIN_MS, |last| last.allowed_pause_ms.max(2 * last.pause_ms));
-            return Some(NewCopy { answered_ms, pause_ms: 0, allowed_pause_ms });
+            return Some(NewCopy { answered_ms, pause_ms: 0, restarts: copy.map_or(0, |last| last.restarts) });
         }
         copy.map(|copy| NewCopy { answered_ms, pause_ms: copy.longest_pause_ms(now), ..copy })
     }
@@ -52,7 +51,7 @@ impl NewCopy {
     }
 
     fn has_paused(&self, now: Now, gap: Gap) -> bool {
-        self.longest_pause_ms(now) >= self.allowed_pause_ms.max(gap.delete_retention_ms / 2)
+        self.longest_pause_ms(now).unbounded_shr(self.restarts) >= PAUSE_MIN_MS.max(gap.delete_retention_ms / 2)
     }
 }
 
@@ -77,7 +76,7 @@ impl Replica {
             follower.answered_ms = now.uptime_ms;
             // The leader has committed without this follower, so no earlier fetch can return it to the ISR.
             if !self.is_electable && high_watermark > now.log.end {
-                self.new_copy = NewCopy::answered(self.new_copy, now);
+                self.new_copy.iter_mut().for_each(|copy| copy.restarts += 1);
                 return self.effects.push_back(follower.start_anew(&now.log));
             }
             if now.uptime_ms - *follower.at_gap_since_ms.get_or_insert(now.uptime_ms) < GAP_WAIT_MS {

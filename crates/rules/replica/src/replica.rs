@@ -289,7 +289,8 @@ impl Replica {
         }
         if let FetchAnswer::Records { empty, high_watermark, .. } = answer {
             let has_caught_up = self.is_in_sync || (empty && now.log.end >= high_watermark);
-            self.new_copy = NewCopy::answered(self.new_copy, now).filter(|_| !has_caught_up);
+            let copy = if empty { self.new_copy } else { NewCopy::answered(self.new_copy, now) };
+            self.new_copy = copy.filter(|_| !has_caught_up);
         }
         let effect = follower.answered(&now.log, answer);
         self.adopt_leader_offsets(&now.log);

@@ -78,7 +78,8 @@ pub fn run(args: &ScrubArgs) -> Result<(), Failure> {
             true => survey.ask(ScrubAction::Describe).await?,
             false => survey.follow(ScrubAction::Start).await?,
         };
-        if args.accept_data_loss && summary.has(RepairState::Lost) {
+        let may_mix = args.partition.is_some() && summary.has(RepairState::Waiting);
+        if args.accept_data_loss && (summary.has(RepairState::Lost) || may_mix) {
             summary = survey.follow(ScrubAction::AcceptLoss).await?;
         }
         let text = match args.form.output {

@@ -52,13 +52,14 @@ impl Node {
     /// # Errors
     /// `NETWORK_EXCEPTION` if there is no response. The request may still take effect.
     pub(crate) async fn ask_broker<R: Request>(&self, node_id: i32, request: &R) -> Result<R::Response, ErrorCode> {
-        self.ask_through(&self.broker_channel.pool(node_id, R::API_KEY), node_id, request, TIMEOUT).await
+        let pool = self.broker_channel.pool(node_id, R::API_KEY);
+        self.ask_through(&pool, node_id, request, TIMEOUT).await.or(Err(ErrorCode::NetworkException))
     }
 
     /// Sends a payload once with Inspect, and returns the payload of the response.
     ///
     /// # Errors
-    /// The error code of the response, or `NETWORK_EXCEPTION` without one.
+    /// The error code of the response, or `NETWORK_EXCEPTION` without one. Apache Kafka gives `UNSUPPORTED_VERSION`.
     pub(crate) async fn inspect(
         &self,
         node_id: i32,
@@ -74,7 +75,8 @@ impl Node {
         if response.error_code == 0 { Ok(response.payload) } else { Err(response.error_code.into()) }
     }
 
-    /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit.
+    /// Like [`ask_broker`](Node::ask_broker), with other connections and another time limit. Fails with `UNSUPPORTED_VERSION` if the
+    /// broker lacks the API.
     pub(crate) async fn ask_through<R: Request>(
         &self,
         pool: &ConnectionPool,
@@ -89,6 +91,7 @@ impl Node {
             biased;
             outcome = timeout(time_limit, exchange) => match outcome {
                 Ok(Ok(response)) => return Ok(response),
+                Ok(Err(client::ClientError::UnsupportedApi(_))) => return Err(ErrorCode::UnsupportedVersion),
                 Ok(Err(error)) => error.to_string(),
                 Err(_) => "it did not respond in time".to_owned(),
             },

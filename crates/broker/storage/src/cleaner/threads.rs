@@ -32,8 +32,8 @@ pub struct Cleaner {
 struct State {
     /// Logs that a thread is cleaning.
     in_progress: HashSet<TopicIdPartition>,
-    /// Logs that cannot be cleaned before the next start.
-    uncleanable: HashSet<TopicIdPartition>,
+    /// Logs that cannot be cleaned before a repair or the next start, with their [numbers of rewrites](Log::rewrite_count).
+    uncleanable: HashMap<TopicIdPartition, u64>,
     /// Logs whose last cleaning failed.
     failing: HashSet<TopicIdPartition>,
     /// Unreadable batches that were already reported.
@@ -132,9 +132,11 @@ impl Cleaner {
     fn choose(&self) -> Option<Chosen<'_>> {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
-        let is_free = |id: &TopicIdPartition| !state.in_progress.contains(id) && !state.uncleanable.contains(id);
+        let is_free = |log: &Log| {
+            !state.in_progress.contains(log.id()) && state.uncleanable.get(log.id()) != Some(&log.rewrite_count())
+        };
         let logs = self.dirs.iter().flat_map(|dir| {
-            let cleanable = |log: &Arc<Log>| log.is_cleanable() && !log.is_rewriting() && is_free(log.id());
+            let cleanable = |log: &Arc<Log>| log.is_cleanable() && !log.is_rewriting() && is_free(log);
             let is_online = dir.failure().is_none();
             let logs = if is_online { dir.logs() } else { Vec::new() };
             logs.into_iter().filter(cleanable).map(move |log| (dir, log))
@@ -198,8 +200,8 @@ impl Cleaner {
         match error {
             CleanError::Canceled => tracing::debug!(log = %id, "the cleaning was canceled"),
             error if error.is_lasting() => {
-                state.uncleanable.insert(id.clone());
-                tracing::error!(log = %id, %error, "the cleaner skips this log until the next start, so it keeps growing");
+                state.uncleanable.insert(id.clone(), log.rewrite_count());
+                tracing::error!(log = %id, %error, "the cleaner skips this log until a repair or the next start, so it keeps growing");
             }
             error => {
                 if state.failing.insert(id.clone()) {

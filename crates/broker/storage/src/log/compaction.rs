@@ -168,6 +168,11 @@ impl Log {
         result
     }
 
+    /// Grows whenever stored batches are replaced or truncated.
+    pub(crate) fn rewrite_count(&self) -> u64 {
+        self.truncation_count() + self.segments.replacements()
+    }
+
     pub(crate) fn is_rewriting(&self) -> bool {
         self.backlog.rewrite.get()
     }

@@ -100,7 +100,7 @@ impl Patch {
                 let next_epoch = epochs.entries().iter().map(|epoch| epoch.start_offset).find(|offset| *offset > start);
                 let limit = next_epoch.into_iter().chain(abort.map(|abort| abort.last_offset)).fold(end, i64::min);
                 let mut batch = BytesMut::from(match abort.filter(|_| limit == start) {
-                    Some(abort) => abort_marker(abort.producer_id, producers),
+                    Some(abort) => abort_marker(abort, producers),
                     None => without_records(limit - start),
                 });
                 set_base_offset_and_epoch(&mut batch, start, epochs.epoch_at(start).unwrap_or(-1));
@@ -118,12 +118,14 @@ pub(super) fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u
     Batches::new(records).map_while(|batch| batch.ok().filter(|(_, bytes)| verify(bytes).is_ok()))
 }
 
-/// The marker has the producer's current epochs, so that a replica that copies it still fences the older ones. Its time is
-/// unknown, and a late one would mislead retention and the search by timestamp.
-fn abort_marker(producer_id: i64, producers: &[ProducerEntry]) -> Bytes {
+/// The marker has the producer's current epochs, so that a replica that copies it still fences the older ones. It lacks
+/// the time of the producer's later batches, which would mislead retention and the search by timestamp.
+fn abort_marker(abort: &AbortedTransaction, producers: &[ProducerEntry]) -> Bytes {
+    let producer_id = abort.producer_id;
     let known = producers.iter().find(|known| known.producer_id == producer_id);
     let (epoch, coordinator_epoch) = known.map_or((0, 0), |it| (it.epoch, it.coordinator_epoch));
-    end_txn_marker(0, producer_id, epoch, false, coordinator_epoch)
+    let timestamp = known.filter(|it| it.last_offset <= abort.last_offset).map_or(0, |it| it.timestamp);
+    end_txn_marker(timestamp, producer_id, epoch, false, coordinator_epoch)
 }
 
 /// Builds a batch that uses up to this many offsets.

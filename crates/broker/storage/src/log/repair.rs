@@ -123,7 +123,8 @@ impl Repair {
         lost.filter(|_| self.new_log_start().is_none()).collect()
     }
 
-    /// Notes the offsets that an operator has given up. Returns whether they include all [lost](Repair::lost) ones.
+    /// Notes the offsets that an operator has given up. Returns whether they include all [lost](Repair::lost) ones. An empty range
+    /// in a hole only permits other batches than the original ones.
     pub fn accept_loss(&mut self, accepted: &[Range<i64>]) -> bool {
         let contains = |outer: &Range<i64>, inner: &Range<i64>| outer.start <= inner.start && inner.end <= outer.end;
         let are_all = self.lost().iter().all(|lost| accepted.iter().any(|it| contains(it, lost)));
@@ -134,10 +135,14 @@ impl Repair {
 
     /// Returns whether only a new copy of the whole log can fill the holes: they are too large, or compaction has made the replicas differ.
     pub fn needs_new_copy(&self) -> bool {
-        let is_last = |patch: &Patch| self.segment.iter().all(|segment| self.log.end_of(segment) == patch.wanted.end);
-        let is_filled = |patch: &Patch| patch.wanted.is_empty() || (is_last(patch) && !self.is_compacted);
         let is_certain = |patch: &Patch| !self.is_compacted || self.accepts_loss || patch.original_batches().is_some();
-        self.new_log_start().is_none() && !self.patches.iter().all(|patch| is_filled(patch) && is_certain(patch))
+        self.new_log_start().is_none() && !(self.is_filled() && self.patches.iter().all(is_certain))
+    }
+
+    /// Returns whether each hole fits into this repair, or can continue in the next one.
+    pub fn is_filled(&self) -> bool {
+        let is_last = |patch: &Patch| self.segment.iter().all(|segment| self.log.end_of(segment) == patch.wanted.end);
+        self.patches.iter().all(|patch| patch.wanted.is_empty() || (is_last(patch) && !self.is_compacted))
     }
 
     /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.

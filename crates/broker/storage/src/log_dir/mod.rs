@@ -69,7 +69,7 @@ pub struct LogDir {
     broker_epoch: Mutex<broker_epoch::BrokerEpoch>,
     /// Held while a copy is created or deleted: a client can repeat its request, and two threads can delete the same copy.
     creating_copy: Mutex<()>,
-    /// Held while logs are deleted.
+    /// Held while logs are created or deleted.
     deletions: Mutex<delete::UnfinishedDeletions>,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,

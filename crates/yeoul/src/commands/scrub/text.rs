@@ -34,7 +34,10 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
         text += "\nCheck the disks of these brokers.\n";
     }
     for DamagedReplica { broker, topic, partition, obstacle, .. } in &summary.damaged {
-        let line = |obstacle| printable(&format!("{topic}-{partition} on broker {broker}: {obstacle}.")) + "\n";
+        // `printable` would cut the whole advice.
+        let sentences = |text: &String| Vec::from_iter(text.split(". ").map(printable)).join(". ");
+        let line =
+            |obstacle| format!("{}-{partition} on broker {broker}: {}.\n", printable(topic), sentences(obstacle));
         text.extend(obstacle.iter().map(line));
     }
     let lost = summary.damaged.iter().filter(|replica| replica.state == RepairState::Lost);

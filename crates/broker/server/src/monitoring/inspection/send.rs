@@ -159,7 +159,9 @@ impl Broker {
     ) -> Result<Bytes, SendError> {
         let reason = match self.node.inspect(node_id, kind, payload, time_limit).await {
             Ok(payload) => return Ok(payload),
-            Err(ErrorCode::NetworkException) => return Err(SendError::Unanswered { node_id }),
+            Err(ErrorCode::NetworkException | ErrorCode::UnsupportedVersion) => {
+                return Err(SendError::Unanswered { node_id });
+            }
             Err(ErrorCode::ClusterAuthorizationFailed) => {
                 format!("broker {} lacks ClusterAction, or its registration has not arrived there yet", self.node.id)
             }

@@ -362,7 +362,7 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
         }
     }
     if !diverged.is_empty() {
-        tokio::spawn(truncations::run(Arc::clone(node), leader, diverged));
+        truncations::start(node, leader, diverged);
     }
     // After a failed flush, the log discards the records, and the follower fetches them again.
     let _ = acknowledgements.wait(appended).await;

@@ -36,25 +36,34 @@ pub(super) enum Cut {
 /// Truncations in the same log directory.
 pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 
-/// Truncates followers of broker `leader`. A new copy waits while the leader has damage, because the follower can have the last copy.
-pub(super) async fn run(node: Arc<Node>, leader: i32, truncations: Truncations) {
-    let (mut copies, others): (Truncations, _) = truncations.into_iter().partition(|(_, it)| it.cut == Cut::NewCopy);
-    tokio::spawn(save_and_truncate(others));
-    while !copies.is_empty() {
-        for (replica, truncation) in std::mem::take(&mut copies) {
-            let is_needed = replica.is_in_epoch(truncation.leader_epoch)
-                && offers::verify(&node, leader, replica.id, &replica.log()).await == Err(ErrorCode::KafkaStorageError);
-            match is_needed {
-                true => copies.push((replica, truncation)),
-                false => save_and_truncate(vec![(replica, truncation)]).await,
-            }
+/// Truncates followers of broker `leader`, in the background.
+pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
+    let (copies, others): (Truncations, _) = truncations.into_iter().partition(|(_, it)| it.cut == Cut::NewCopy);
+    tokio::spawn(run(others));
+    for (replica, truncation) in copies {
+        tokio::spawn(start_new_copy(Arc::clone(node), leader, replica, truncation));
+    }
+}
+
+/// Waits until the leader is whole, because the follower can have the last copy of a damaged record. Apache Kafka cannot tell.
+async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>, truncation: Truncation) {
+    let mut has_warned = false;
+    while replica.is_in_epoch(truncation.leader_epoch) {
+        let log = replica.log();
+        match offers::verify(&node, leader, replica.id, log.log_start_offset()..log.acknowledged_end()).await {
+            Ok(()) | Err(ErrorCode::UnsupportedVersion) => return run(vec![(replica, truncation)]).await,
+            Err(error) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
+                partition = %log.id(), leader, error = error.name(),
+                "the follower must copy its log again, and waits until the leader can read all records. See `yeoul scrub --status`"
+            ),
+            Err(_) => {}
         }
         tokio::time::sleep(RETRY).await;
     }
 }
 
 /// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
-async fn save_and_truncate(mut truncations: Truncations) {
+async fn run(mut truncations: Truncations) {
     truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
     let mut has_warned = false;
     while !truncations.is_empty() {

@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use diagnostics::{DamagedReplica, RepairState, ReplicaFault, ScrubAction, ScrubReport, offset_list};
+use diagnostics::{DamagedReplica, RepairState, ReplicaFault, ScrubAction, ScrubQuery, ScrubReport, offset_list};
 use host::threads::Mutex;
 use protocol::Uuid;
 use storage::Log;
@@ -42,8 +42,10 @@ pub(crate) struct Scrub {
 #[derive(Clone)]
 struct Finding {
     report: DamagedReplica,
-    /// The offsets that an operator has given up.
+    /// The offsets that an operator has given up. An empty range lets a hole take other batches than its original ones.
     accepted: Vec<Range<i64>>,
+    /// Whether the repair waits for a new copy, although such batches could fill a hole.
+    can_mix: bool,
     /// The uptime of the next attempt, or of the end of the report after a repair.
     due_ms: i64,
 }
@@ -62,7 +64,7 @@ impl Scrub {
         &self,
         node: &Node,
         served: &ServedPartitions,
-        action: ScrubAction,
+        &ScrubQuery { action, partition, .. }: &ScrubQuery,
         selects: impl Fn(&str, i32) -> bool,
     ) -> ScrubReport {
         let mut logs = Vec::from_iter(served.all().iter().map(|partition| Arc::clone(&partition.log)));
@@ -77,6 +79,10 @@ impl Scrub {
         let damaged = selected.map(|found| {
             if action == ScrubAction::AcceptLoss && found.report.state == RepairState::Lost {
                 found.accepted.extend(found.report.lost.clone());
+                found.retry();
+            } else if action == ScrubAction::AcceptLoss && found.can_mix && partition.is_some() {
+                // Nobody accepts this by accident, together with the loss in another partition.
+                found.accepted.extend(found.report.holes.iter().map(|hole| hole.start..hole.start));
                 found.retry();
             }
             found.report.clone()
@@ -106,7 +112,7 @@ impl Scrub {
             );
             let (topic, partition, state) = (log.id().topic.to_string(), log.id().partition, RepairState::Repairing);
             let report = DamagedReplica { broker, topic, partition, holes, lost: Vec::new(), state, obstacle: None };
-            findings.insert(id_of(log), Finding { report, accepted: Vec::new(), due_ms: 0 });
+            findings.insert(id_of(log), Finding { report, accepted: Vec::new(), can_mix: false, due_ms: 0 });
         }
     }
 }

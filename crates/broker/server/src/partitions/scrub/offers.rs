@@ -3,12 +3,13 @@
 //! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the [`Offer`] (u8), and then its
 //! batches or its offset (i64). For a negative offset, it reports the first known hole, with its start.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use protocol::records::Batches;
 use protocol::{DecodeError, ErrorCode, Reader, Writer};
-use storage::{Log, Offer};
+use storage::Offer;
 
 use crate::node::Node;
 use crate::node::inspect::Kind;
@@ -42,20 +43,22 @@ pub(super) async fn ask(
     offer.ok_or(ErrorCode::CorruptMessage)
 }
 
-/// Checks that another broker can read all records that the own `log` has committed. Damage gives `KAFKA_STORAGE_ERROR`.
-pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, log: &Log) -> Result<(), ErrorCode> {
-    let (mut offset, end) = (log.log_start_offset(), log.high_watermark());
+/// Checks that another broker can read all its records with these offsets. Damage gives `KAFKA_STORAGE_ERROR`.
+pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: Range<i64>) -> Result<(), ErrorCode> {
+    let Range { start: mut offset, end } = offsets;
     // Callers repeat a failed check, which must not read the whole log again.
     if matches!(ask(node, broker, id, FIRST_HOLE).await?, Offer::DamagedBelow(start) if start < end) {
         return Err(ErrorCode::KafkaStorageError);
     }
     while offset < end {
-        let batches = match ask(node, broker, id, offset).await? {
-            Offer::Batches(batches) => batches,
+        let next = match ask(node, broker, id, offset).await? {
+            Offer::Batches(batches) => {
+                Batches::new(&batches).map_while(Result::ok).last().map(|(last, _)| last.next_offset())
+            }
             Offer::DamagedBelow(_) => return Err(ErrorCode::KafkaStorageError),
-            Offer::LacksBelow(_) => return Err(ErrorCode::OffsetOutOfRange),
+            // The rules of the replica compare the ends of the logs.
+            Offer::LacksBelow(offset) => Some(offset),
         };
-        let next = Batches::new(&batches).map_while(Result::ok).last().map(|(header, _)| header.next_offset());
         offset = next.filter(|next| *next > offset).ok_or(ErrorCode::CorruptMessage)?;
     }
     Ok(())
@@ -68,7 +71,7 @@ pub(crate) async fn answer(served: &ServedPartitions, request: Bytes) -> Result<
     let (topic_id, number, offset) = valid.ok_or(ErrorCode::InvalidRequest)?;
     let partition = served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
-    let offer = move || match partition.log.holes().first().filter(|_| offset < 0) {
+    let offer = move || match (offset < 0).then(|| partition.log.holes().first().cloned()).flatten() {
         Some(hole) => Ok(Offer::DamagedBelow(hole.start)),
         None => partition.log.offer(offset),
     };

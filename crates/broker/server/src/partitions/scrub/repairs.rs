@@ -15,6 +15,8 @@ use crate::partitions::replication::PartitionId;
 const RETRY_MS: i64 = 1_000;
 /// The pause is also this many times as long as the attempt, so that hopeless attempts cost little.
 const RETRY_FACTOR: i64 = 5;
+const LAST_RESORT: &str = ". If that is impossible, run `yeoul scrub` with --topic, --partition and --accept-data-loss. The replica then \
+                           takes the batches of other replicas, and deleted keys can return";
 
 /// An attempt to repair a replica.
 struct Attempt<'a> {
@@ -81,11 +83,11 @@ impl Attempt<'_> {
     async fn run(&mut self) {
         let log = Arc::clone(&self.partition.log);
         let Ok((holes, repairs)) = spawn_blocking(move || (log.holes(), log.repairs())).await else { return };
-        let Finding { report, accepted, .. } = &mut *self.finding;
-        report.obstacle = None;
+        let Finding { report, accepted, can_mix, .. } = &mut *self.finding;
+        (report.obstacle, *can_mix) = (None, false);
         if holes.is_empty() {
-            report.lost.clone_from(accepted);
-            report.state = if accepted.is_empty() { RepairState::Repaired } else { RepairState::Accepted };
+            report.lost = accepted.iter().filter(|offsets| !offsets.is_empty()).cloned().collect();
+            report.state = if report.lost.is_empty() { RepairState::Repaired } else { RepairState::Accepted };
             return;
         }
         (report.holes, report.lost, report.state) = (holes, Vec::new(), RepairState::Repairing);
@@ -110,7 +112,9 @@ impl Attempt<'_> {
                 Some(known) => known,
                 None => self.prepare_new_copy().await,
             };
-            return self.copy.insert(source).clone().map(|_| RepairState::Repairing);
+            let Err(obstacle) = self.copy.insert(source).clone() else { return Ok(RepairState::Repairing) };
+            self.finding.can_mix |= repair.is_filled();
+            return Err(obstacle + if repair.is_filled() { LAST_RESORT } else { "" });
         }
         let dir = Arc::clone(&self.partition.log_dir);
         match spawn_blocking(move || repair.apply(&dir)).await {
@@ -164,8 +168,12 @@ impl Attempt<'_> {
                 "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting",
             );
         }
+        let log = &self.partition.log;
         for source in sources {
-            if offers::verify(&self.scrubber.node, source, self.id, &self.partition.log).await.is_ok() {
+            if offers::verify(&self.scrubber.node, source, self.id, log.log_start_offset()..log.high_watermark())
+                .await
+                .is_ok()
+            {
                 self.partition.replica.iter().for_each(|replica| replica.hand_over(source));
                 return Ok(source);
             }
