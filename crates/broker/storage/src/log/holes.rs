@@ -175,6 +175,12 @@ impl Log {
         self.segment_holding(offset).inspect(|segment| self.context.suspects.add(self, segment));
     }
 
+    pub(super) fn suspect_file_of(&self, error: &SegmentError) {
+        let SegmentError::Corrupt { path, .. } = error else { return };
+        let base_offset = path.file_name().and_then(|name| names::offset_in(name.to_str()?, names::LOG));
+        base_offset.inspect(|offset| self.suspect(*offset));
+    }
+
     pub(super) fn suspect_after(&self, error: &SegmentError, segment: &Segment) {
         if error.is_damage() {
             self.context.suspects.add(self, segment);

@@ -95,6 +95,7 @@ impl Log {
         if self.destage.lock().segment_cuts != segment_cuts {
             return Ok(false);
         }
+        self.suspect_file_of(&error);
         tracing::error!(
             log = %self.id, %error,
             "the broker cannot rebuild a transaction index, because a damaged batch may be a marker. read_committed consumers fail at the \
