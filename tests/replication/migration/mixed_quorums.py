@@ -30,7 +30,7 @@ def restore_from_snapshot(cluster, leader, follower):
     follower.replace_disk()
     cluster.start()
     wait_for_voters(cluster, 1, 2, 3)
-    check(has_fetched_snapshot(follower), f"node {follower.id} has fetched no snapshot")
+    cluster.until(lambda: has_fetched_snapshot(follower), f"node {follower.id} has fetched a snapshot")
     make_active(cluster, follower)
     Topic(cluster, f"{name}-and-{follower.id}", [cluster.brokers[0].id]).delete()
     response = cluster.brokers[0].ask("CreatePartitions", 3, {"topics": [{"name": name, "count": 2, "assignments": None}], "timeout_ms": 60_000})
