@@ -189,5 +189,6 @@ async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, R
     if header(request, "user-agent").to_ascii_lowercase().contains("duckdb") {
         table.backdate(chrono::Utc::now().timestamp_millis() - BACKDATE_MS);
     }
+    table.add_file_scheme();
     Ok(json!({"metadata-location": table.path(), "metadata": table.metadata.to_json(), "config": {}}))
 }

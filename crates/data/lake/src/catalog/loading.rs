@@ -144,6 +144,15 @@ impl Version {
         }
     }
 
+    /// ClickHouse refuses a location without a scheme. Stored paths get none, because the writer compares them to find unused files.
+    pub fn add_file_scheme(&mut self) {
+        let location = &mut self.metadata.location;
+        // In a URL, these characters would end the path. Engines do not decode `%23`.
+        if location.starts_with('/') && !location.contains(['#', '?']) {
+            location.insert_str(0, "file://");
+        }
+    }
+
     pub fn rename_partition_column(&mut self) {
         let fields = self.metadata.schemas.iter_mut().flat_map(|schema| &mut Arc::make_mut(schema).fields);
         fields.filter(|field| field.id == id::PARTITION).for_each(|field| field.name = PARTITION_ALIAS.to_owned());
