@@ -1,6 +1,6 @@
 """`yeoul lake` turns topics into Iceberg tables that DuckDB, PyIceberg and Spark read.
 
-    tests/run lake [--only=crashes,tables,access,failover,page,spark,bucket,azure]
+    tests/run lake [--only=crashes,tables,values,widening,access,engines,failover,page,spark,bucket,azure]
 
 NIGHTLY=1 adds all areas after `access`, and sends all flights with 20 kills.
 """
@@ -9,15 +9,15 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.data.lake import access, azurite, bucket, failover, page, spark
+from tests.data.lake import access, azurite, bucket, failover, page, spark, values, widening
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import Lake
 from tests.data.lake.tables import Tables
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
-AREAS = ["crashes", "tables", "access"]
-LONG_AREAS = ["failover", "page", "spark", "bucket", "azure"]
+AREAS = ["crashes", "tables", "values", "widening", "access"]
+LONG_AREAS = ["engines", "failover", "page", "spark", "bucket", "azure"]
 PROPERTIES = {"log.retention.ms": "-1", "auto.create.topics.enable": "false", "transaction.state.log.num.partitions": "1"}
 
 
@@ -35,7 +35,7 @@ def check_tables(suite, broker):
     with Lake(broker) as lake:
         tables = Tables(broker, lake)
         suite.step("each query sees the last record, and a merge disturbs no running query", tables.fresh_and_merged)
-        suite.step("new fields become columns, and misfits go to _rest and to the error table", tables.columns)
+        suite.step("new fields become columns, and other values go to the error table", tables.columns)
         suite.step("values that are not JSON stay unchanged", tables.raw_values)
         if broker.kind == "yeoul":
             suite.step("the topic's settings declare columns and a retention", tables.settings)
@@ -62,12 +62,18 @@ def main():
         if "spark" in areas:
             with Lake(broker) as crashes.lake:
                 suite.step("Spark reads each flight once, and nested columns", spark.read, crashes)
+        if "widening" in areas:
+            widening.run(suite, broker)
+        if "engines" in areas:
+            widening.run_at_night(suite, broker)
         if "bucket" in areas:
             bucket.run(suite, broker)
         if "azure" in areas:
             azurite.run(suite, broker)
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{Path(home, 'lake.log').read_text(errors='replace')[-4000:]}", flush=True)
+    if "values" in areas:
+        values.run(suite)
     if "access" in areas:
         access.run(suite)
     if "failover" in areas:

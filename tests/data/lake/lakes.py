@@ -20,10 +20,10 @@ PATIENCE_SECONDS = 120
 class Lake(Runner):
     """A lake process. Its tables are in `home/lake` unless a location is given."""
 
-    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None):
+    def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None, port=None):
         self.location = location or str(broker.home.resolve() / "lake")
         # A broker that is killed must find its ports free again.
-        port = next(port for port in free_ports(3) if port not in (broker.port, broker.controller_port))
+        port = port or next(port for port in free_ports(3) if port not in (broker.port, broker.controller_port))
         self.url, self.log = f"http://127.0.0.1:{port}", broker.home / "lake.log"
         self.command = [yeoul_binary(), "lake", "--bootstrap-server", bootstrap or broker.bootstrap, "--location", self.location,
                         "--listen", f"127.0.0.1:{port}", *flags]
@@ -65,10 +65,10 @@ class Lake(Runner):
         return self.get(f"namespaces/topics/tables/{table}")["metadata"]
 
     def complete(self, table):
-        """Waits until the catalog calls the table complete, and returns its metadata."""
+        """Waits until the catalog calls the table complete and no column widens, and returns its metadata."""
         def loaded():
             metadata = self.metadata(table)
-            return metadata["properties"]["yeoul.complete"] == "true" and metadata
+            return metadata["properties"]["yeoul.complete"] == "true" and "yeoul.widening" not in metadata["properties"] and metadata
         return wait_until(loaded, PATIENCE_SECONDS, f"{table} is complete", pause=0.1)
 
     def duckdb(self):
@@ -101,6 +101,17 @@ def create_topic(broker, name, partitions=1, **settings):
     settings = {f"yeoul.table.{key.replace('_', '.')}": value for key, value in {"enable": "true", **settings}.items()}
     admin = AdminClient({"bootstrap.servers": broker.bootstrap, "log_level": 0})
     admin.create_topics([NewTopic(name, partitions, 1, config=settings if broker.kind == "yeoul" else {})])[name].result(30)
+
+
+def declare(broker, lake, topic, columns):
+    """Changes `yeoul.table.columns`, and returns the table's properties when the lake has applied it."""
+    change = ["--add-config", f"yeoul.table.columns=[{columns}]"] if columns else ["--delete-config", "yeoul.table.columns"]
+    subprocess.run([yeoul_binary(), "configs", "--bootstrap-server", broker.bootstrap, "--alter", "--topic", topic, *change],
+                   check=True, capture_output=True)
+    # A listing makes the lake read the settings at once.
+    wait_until(lambda: lake.get("namespaces/topics/tables") and lake.metadata(topic)["properties"].get("yeoul.declarations", "") == columns,
+               PATIENCE_SECONDS, "the table has the declarations")
+    return lake.complete(topic)["properties"]
 
 
 def producer_for(broker, **settings):

@@ -22,16 +22,20 @@ def runtime_jar():
     return jar
 
 
-def read(crashes):
+def session(broker, lake):
     from pyspark.sql import SparkSession
     os.environ.update(SPARK_LOCAL_IP="127.0.0.1", PYSPARK_PYTHON=sys.executable)
     settings = {
         "spark.driver.extraClassPath": str(runtime_jar()), "spark.driver.extraJavaOptions": "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC",
         "spark.ui.enabled": "false", "spark.ui.showConsoleProgress": "false", "spark.sql.shuffle.partitions": "1",
-        "spark.sql.warehouse.dir": str(crashes.broker.home / "spark"),
+        "spark.sql.warehouse.dir": str(broker.home / "spark"),
         "spark.sql.catalog.lake": "org.apache.iceberg.spark.SparkCatalog", "spark.sql.catalog.lake.type": "rest",
-        "spark.sql.catalog.lake.uri": crashes.lake.url, "spark.sql.catalog.lake.cache-enabled": "false"}
-    with SparkSession.builder.master("local[1]").config(map=settings).getOrCreate() as spark:
+        "spark.sql.catalog.lake.uri": lake.url, "spark.sql.catalog.lake.cache-enabled": "false"}
+    return SparkSession.builder.master("local[1]").config(map=settings).getOrCreate()
+
+
+def read(crashes):
+    with session(crashes.broker, crashes.lake) as spark:
         same(tuple(spark.sql(TOTALS.format("_kafka_partition", "lake.topics.flights")).first()), crashes.totals)
         last = crashes.flights[-1]
         row = spark.sql(f"select * from lake.topics.flights where id = {last['id']}").first().asDict()

@@ -48,15 +48,15 @@ class Tables:
         same(self.rows("t-columns", "_key, _headers, epoch_ms(_timestamp)"),
              [("여울", [{"key": "a", "value": "\\xFF\\x5C"}, {"key": "a", "value": None}], 1234)])
         send(self.producer, "t-columns", {"n": "two", "legs": [{"to": "JFK", "km": 1.5}], "plane": {"is new": True}}, None, b"{broken")
-        expected = [(1, [{"to": "ICN", "km": None}], None, None), (None, [{"to": "JFK", "km": 1.5}], {"is new": True}, '{"n":"two"}'),
+        expected = [({"text": "1"}, [{"to": "ICN", "km": None}], None, None), ({"text": "two"}, [{"to": "JFK", "km": 1.5}], {"is new": True}, None),
                     (None, None, None, None)]
         same(self.rows("t-columns", "n, legs, plane, _rest"), expected)
         found = self.lake.pyiceberg("t-columns").scan().to_arrow().sort_by("_offset").select(["n", "legs", "plane", "_rest"])
         # PyIceberg turns a null list of structs into an empty list.
         same([tuple(row.values()) for row in found.to_pylist()][:2], expected[:2])
         same(self.rows("t-columns.errors", "_offset, _value, _error"), [(3, b"{broken", "the value is not valid JSON")])
-        same(self.lake.metadata("T-Columns")["properties"]["yeoul.misfits"], '{"n":1}')
-        same(self.lake.log.read_text().count("some values do not fit the column `n`"), 1)
+        same(self.lake.metadata("T-Columns")["location"], f"file://{self.lake.location}/topics/t-columns")
+        same(self.lake.log.read_text().count("no type holds all values of `n`"), 1)
         same(self.lake.pyiceberg("t-columns").inspect.entries().num_rows > 0, True)
 
     def raw_values(self):

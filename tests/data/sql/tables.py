@@ -8,6 +8,7 @@ from tests.harness.checks import check, same, wait_until
 from tests.harness.suite import NIGHTLY
 from tests.storage.flights.flights import FLIGHTS, PARTITIONS, json_flights
 
+MIXED = 'STRUCT("text" VARCHAR)'
 PARTS = {
     "_partition": "INTEGER", "_offset": "BIGINT", "_timestamp": "TIMESTAMP WITH TIME ZONE", "_key": "VARCHAR",
     "_headers": 'STRUCT("key" VARCHAR, "value" VARCHAR)[]'}
@@ -39,7 +40,7 @@ def parts_of_records(shell):
 
 def other_values(shell):
     """values that are not JSON objects are unchanged in _value"""
-    values = ["text\nlines", "42", "[1]", "null", "", '{"a": 1', '{"a": 1}\n{"a": 2}', '{"a": "\\ud800"}', '{"b": 1, "c": NaN}', "\0"]
+    values = ["text\nlines", "42", "[1]", "null", "", '{"a": 1', '{"a": 1}\n{"a": 2}', '{"b": 1, "c": NaN}', "\0"]
     shell.fill("text", [*values, '{\n  "a": 7\r\n}\n', "{}", None])
     same(shell.values("select * exclude (_partition, _offset, _timestamp, _key, _headers) from text"),
          [*([None, value] for value in values), [7, None], [None, None], [None, None]])
@@ -54,16 +55,17 @@ def binary_parts(shell):
 
 def widened_types(shell):
     """types fit all records, also the oldest and the newest of many"""
-    usual = {"number": 1, "huge": 1, "mixed": 1, "any": [1], "nested": {"a": [1]}, "map": {"a": 1}}
+    usual = {"number": 1, "huge": 1, "mixed": 1, "any": [1], "nested": {"a": [1]}, "cases": {"a": 1}}
     first = {"number": 0.5, "huge": 2**100, "early": True}
-    last = {"mixed": "one", "any": "two", "nested": {"b": "c"}, "map": {"A": 2}, "late": "2026-01-01", "filename": "x"}
+    last = {"mixed": "one", "any": "two", "nested": {"b": "c"}, "cases": {"A": 2}, "late": "2026-01-01", "filename": "x"}
     shell.fill("types", map(json.dumps, [first, *[usual] * 2_500, last]))
     same(shell.types("types"), {
-        "number": "DOUBLE", "huge": "HUGEINT", "mixed": "VARCHAR", "any": "JSON", "nested": "STRUCT(a BIGINT[], b VARCHAR)",
-        "map": "JSON", "early": "BOOLEAN", "late": "VARCHAR", "filename": "VARCHAR", **PARTS})
+        "number": "DOUBLE", "huge": "DECIMAL(38,0)", "mixed": MIXED, "any": MIXED, "nested": "STRUCT(a BIGINT[], b VARCHAR)",
+        "cases": "STRUCT(a_cd20 BIGINT, A_32c7 BIGINT)", "early": "BOOLEAN", "late": "VARCHAR", "filename": "VARCHAR", **PARTS})
     rows = shell.rows("from types")
     same([row["_offset"] for row in rows], list(range(2_502)))
-    expected = [first, {**usual, "mixed": "1", "nested": {"a": [1], "b": None}}, {**last, "nested": {"a": None, "b": "c"}}]
+    expected = [first, {"number": 1, "huge": 1, "mixed": {"text": "1"}, "any": {"text": "[1]"}, "nested": {"a": [1], "b": None}},
+                {"mixed": {"text": "one"}, "nested": {"a": None, "b": "c"}, "cases": {"a_cd20": None, "A_32c7": 2}, "filename": "x"}]
     same([{name: row[name] for name in fields} for row, fields in zip([*rows[:2], rows[-1]], expected)], expected)
 
 
@@ -73,10 +75,10 @@ def names_of_fields(shell):
     fields = {"id": 1, "ID": 2, "_offset": 3, "_Key": 4, "": 5, "a\n.exit\0": 6, hostile: {hostile: 7}}
     shell.fill("names", [json.dumps(fields), json.dumps(fields), '{"id": 8, "id": 9}'])
     rows = shell.rows("select * exclude (_partition, _timestamp, _key, _headers) from names")
-    renamed = {"id": 1, "ID_1": 2, "_offset_1": 3, "_Key_1": 4, "_1": 5, "a_.exit_": 6, hostile: {hostile: 7}}
-    same(rows, [{**renamed, "_offset": 0}, {**renamed, "_offset": 1}, {**dict.fromkeys(renamed), "id": 9, "_offset": 2}])
+    renamed = {"id_5dd8": 1, "ID_bd88": 2, "_offset_6da8": 3, "_Key_69d4": 4, "_1cd9": 5, "a_.exit__c65b": 6, hostile: {hostile: 7}}
+    same(rows, [{**renamed, "_offset": 0}, {**renamed, "_offset": 1}, {**dict.fromkeys(renamed), "id_5dd8": 9, "_offset": 2}])
     shell.fill("wide", [json.dumps({f"f{number}": number for number in range(502)})])
-    same(shell.values("select f499, _rest from wide"), [[499, {"f500": 500, "f501": 501}]])
+    same(shell.values("select f499, _rest from wide", notice="have no column"), [[499, '{"f500":500,"f501":501}']])
 
 
 def empty_topics(shell):

@@ -30,7 +30,7 @@ PATHS = [
     "/topics/orders", "/topics/orders?q=teapot", "/topics/orders?partition=99", "/topics/returns", "/topics/__consumer_offsets", "/groups/shipping",
     "/groups/fraud-model", "/groups/connect-cluster", "/groups/shipping/reset?to=oldest", "/groups/order-mails/reset?to=shift", "/groups?q=nothing",
     f"/groups/{quote(ODD_GROUP, safe='')}/reset?to=newest", f"/groups/{quote(ODD_GROUP, safe='')}/delete",
-    *(f"/topics/{LONG_TOPIC}/{tab}" for tab in ("groups", "partitions", "settings?all=yes", "produce", "delete", "delete-messages", "add-partitions"))]
+    *(f"/topics/{LONG_TOPIC}/{tab}" for tab in ("groups", "partitions", "table", "settings?all=yes", "produce", "delete", "delete-messages", "add-partitions"))]
 LETTER = ("고객-1".encode(), '{"text": "안녕 <b>"}'.encode(), [("trace-id", b"7")])
 
 

@@ -47,8 +47,8 @@ def fill(broker, topic, values, partitions=1, **settings):
 
 
 def results(broker, admin):
-    fill(broker, "shop.new-orders", [{"city": ["서울", "<b>"][n % 2], "total": n, "note": None} for n in range(3000)], 3, **{"compression.type": "zstd"})
-    query = "select city, count(*) as orders, sum(total), any_value(note) as note from shop.new-orders group by all order by 1; -- all"
+    fill(broker, "shop.new-orders", [{"city": ["서울", "<b>"][n % 2], "total": n, "note": None if n else ""} for n in range(3000)], 3, **{"compression.type": "zstd"})
+    query = "select city, count(*) as orders, sum(total), any_value(nullif(note, '')) as note from shop.new-orders group by all order by 1; -- all"
     browser = Browser(broker).sign_in("admin")
     page = browser.submit(browser.get("/sql"), "Run query", q=query).says("2 rows from 3,000 messages", "city, total, note, _partition")
     same(page.page.one("table").rows(), [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]])

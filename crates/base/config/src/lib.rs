@@ -22,6 +22,7 @@ mod providers;
 mod reference;
 mod setting;
 mod shell;
+mod table_columns;
 mod throttled_replicas;
 mod topic;
 mod value;
@@ -51,6 +52,7 @@ pub use providers::{Sources, resolve_references};
 pub use reference::reference_page;
 pub use setting::{Bounds, Importance, Kind, Preset, Scope, Setting, Update, closest, nearest, setting, settings};
 pub use shell::shell_word;
+pub use table_columns::{Declaration, Primitive};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
     CleanupPolicy, CompressionType, TimestampType, TopicConfig, validate_topic_config, validate_topic_configs,

@@ -221,8 +221,8 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 409);
-        assert_eq!(settings(Scope::Topic).len(), 45);
+        assert_eq!(settings(Scope::Broker).len(), 410);
+        assert_eq!(settings(Scope::Topic).len(), 46);
     }
 
     #[test]

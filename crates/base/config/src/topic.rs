@@ -5,8 +5,9 @@ use crate::keys::topic::*;
 use crate::keys::{Key, OfTopic, ValueType, effective};
 use crate::layers::{Layers, Overrides};
 use crate::setting::{Scope, Setting, setting};
+use crate::table_columns::Declaration;
 use crate::throttled_replicas::ThrottledReplicas;
-use crate::value::{Value, parse};
+use crate::value::parse;
 
 /// The effective settings of a topic. Sizes are in bytes, times in milliseconds.
 #[derive(Clone, Debug, PartialEq)]
@@ -131,22 +132,8 @@ impl TopicConfig {
 /// Checks one topic setting. The error is Kafka's message for INVALID_CONFIG.
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), String> {
     let row = setting(Scope::Topic, name).ok_or_else(|| format!("Unknown topic config name: {name}"))?;
-    match parse(row, value)? {
-        Value::List(columns) if name == YEOUL_TABLE_COLUMNS.name => validate_table_columns(&columns),
-        _ => Ok(()),
-    }
-}
-
-/// The types that `yeoul.table.columns` can declare, with their names in Apache Iceberg.
-const COLUMN_TYPES: [&str; 7] = ["boolean", "long", "double", "string", "date", "timestamp", "timestamptz"];
-
-fn validate_table_columns(columns: &[String]) -> Result<(), String> {
-    let is_valid = |column: &str| column.rsplit_once(':').is_some_and(|(_, kind)| COLUMN_TYPES.contains(&kind.trim()));
-    let Some(invalid) = columns.iter().find(|column| !is_valid(column)) else { return Ok(()) };
-    let types = COLUMN_TYPES.join(", ");
-    Err(format!(
-        "Invalid value {invalid} for configuration yeoul.table.columns: Expected NAME:TYPE with one of: {types}"
-    ))
+    parse(row, value)?;
+    if name == YEOUL_TABLE_COLUMNS.name { Declaration::parse_list(value).map(drop) } else { Ok(()) }
 }
 
 /// Checks the settings of a topic: each with [`validate_topic_config`], then in combination with the others and the broker's settings.

@@ -176,7 +176,9 @@ fn only_namespace() -> String {
 }
 
 async fn load(request: &Parts, name: &str, workers: &Workers) -> Result<Value, Refusal> {
-    let Some(mut table) = loading::load(name, workers).await? else {
+    let peeks = request.uri.query() == Some("commit=false");
+    let table = if peeks { loading::peek(name, workers) } else { loading::load(name, workers).await? };
+    let Some(mut table) = table else {
         let hint =
             "Give a topic a table with `yeoul configs --alter --topic NAME --add-config yeoul.table.enable=true`";
         return Err(not_found("NoSuchTableException", format!("Table does not exist: {NAMESPACE}.{name}. {hint}")));

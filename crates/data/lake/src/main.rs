@@ -3,7 +3,7 @@
 //! # A query of a table
 //!
 //! 1. An engine loads the table from the `catalog`, which wakes the topic's `worker`.
-//! 2. The worker reads up to the last stable offsets. `rows` (pure) adds new columns and encodes a Parquet file.
+//! 2. The worker reads up to the last stable offsets. `rows` (pure) adds or widens columns, and encodes a Parquet file.
 //! 3. `table` (pure) plans the snapshot, and `writer` commits it together with the offsets. Then the catalog responds.
 
 mod arguments;

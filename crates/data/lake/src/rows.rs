@@ -1,22 +1,28 @@
 //! Turns Kafka records into Parquet files (pure).
 
 mod column;
+pub mod evolution;
 pub mod file;
-pub mod inference;
-mod json;
+mod node;
+mod rewrite;
 mod shredder;
 #[cfg(test)]
 mod tests;
+pub mod upgrade;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
+use std::fmt;
 
 use bytes::Bytes;
+use columns::json::Document;
+use columns::{Change, Profile, Reader};
 use protocol::records::Record;
 
-use crate::iceberg::schema::Schema;
-use crate::settings::Settings;
+use crate::iceberg::schema::{Field, Schema, id};
+use crate::settings::{Format, Settings};
 use column::RowGroup;
-use shredder::{Shredder, Unknown};
+use evolution::{Causes, Columns};
+use shredder::Shredder;
 
 /// A record on its way into a table.
 pub struct Row {
@@ -29,35 +35,117 @@ pub struct Row {
 }
 
 impl Row {
+    fn id(&self) -> RecordId {
+        RecordId { partition: self.partition, offset: self.record.offset }
+    }
+
     fn value(&self) -> Option<&Bytes> {
         self.record.value.as_ref()
     }
 }
 
-/// The number of values that did not fit, by the path of their column.
-pub type Misfits = BTreeMap<String, u64>;
+/// Names a record in the log.
+#[derive(Clone, Copy)]
+pub struct RecordId {
+    partition: i32,
+    offset: i64,
+}
+
+impl fmt::Display for RecordId {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        write!(formatter, "the record at offset {} of partition {}", self.offset, self.partition)
+    }
+}
+
+/// The values that did not fit a declared type.
+#[derive(Clone, Copy)]
+pub struct Misfit {
+    count: u64,
+    first: RecordId,
+}
+
+/// By the field id of the top-level column, and the path below it, such as `.element.price`.
+pub type Misfits = BTreeMap<(i32, String), Misfit>;
 
 /// The result of [`convert`].
 pub struct Converted {
     /// The table's schema with the new columns.
     pub schema: Schema,
     pub group: RowGroup,
-    pub misfits: Misfits,
     /// How many rows were handled, including the rejected rows.
     pub consumed: usize,
 }
 
 /// Converts the first rows to one row group, and sets [`Row::error`] of the rows that belong in the error table.
 /// `has_errors` says whether that table exists.
-pub fn convert(schema: &Schema, settings: &Settings, has_errors: bool, rows: &mut [Row]) -> Converted {
-    let mut schema = inference::prepare(schema, settings, has_errors, rows);
-    // Most batches have no new field, and need a single pass.
-    let mut shredder = Shredder::new(&schema, settings.format);
-    let mut consumed = shredder.add(rows, if schema.is_full() { Unknown::Keep } else { Unknown::Stop });
-    if shredder.has_stopped() {
-        schema = inference::evolve(&schema, settings, &rows[consumed..]);
-        shredder = Shredder::new(&schema, settings.format);
-        consumed = shredder.add(rows, Unknown::Keep);
+pub fn convert(
+    schema: &Schema,
+    columns: &mut Columns,
+    settings: &Settings,
+    has_errors: bool,
+    rows: &mut [Row],
+) -> Converted {
+    let mut schema = prepare(schema, columns, settings, has_errors, rows);
+    // Most batches change no profile, and need a single pass. A profile cannot grow for ever with the same rows.
+    loop {
+        let (layout, mut changes) = (columns.layout(), Changes::default());
+        let mut shredder = Shredder::new(&schema, &layout, settings.format);
+        let consumed = shredder.add(rows, &mut columns.profile, &mut changes);
+        if changes.0.is_empty() {
+            let (group, misfits) = shredder.finish(&schema);
+            columns.count(misfits);
+            columns.has_rows |= group.rows > 0;
+            return Converted { schema, group, consumed };
+        }
+        let causes = changes.complete(&rows[consumed..], &mut columns.profile);
+        columns.evolve(&causes, "a new field with a similar name");
+        schema = columns.schema(&schema);
     }
-    Converted { misfits: shredder.misfits(), group: shredder.finish(), schema, consumed }
+}
+
+/// Applies the settings, and adds `_value` if the topic does not contain JSON.
+fn prepare(schema: &Schema, columns: &mut Columns, settings: &Settings, has_errors: bool, rows: &[Row]) -> Schema {
+    columns.declare(&settings.declarations);
+    // A later change would split the values of a field between two columns.
+    if !columns.has_rows {
+        columns.profile.keeps_envelopes = settings.keeps_envelopes || settings.format == Format::Raw;
+    }
+    let mut schema = columns.schema(schema);
+    let is_raw = || match settings.format {
+        Format::Auto => !has_errors && columns.current.is_empty() && lacks_json(rows),
+        format => format == Format::Raw,
+    };
+    if !schema.has(id::VALUE) && is_raw() {
+        schema.fields.insert(columns.current.len(), Field::raw_value());
+    }
+    schema
+}
+
+/// Whether the rows have values, but none is a JSON object.
+fn lacks_json(rows: &[Row]) -> bool {
+    let mut tokens = Vec::new();
+    let mut values = rows.iter().filter_map(Row::value).peekable();
+    values.peek().is_some() && values.all(|value| Document::parse(value, &mut tokens).is_err())
+}
+
+/// For each top-level field whose profile has changed: the last record that widened it, or else the first that changed it.
+#[derive(Default)]
+struct Changes(HashMap<String, RecordId>);
+
+impl Changes {
+    fn note(&mut self, field: &str, change: Change, record: RecordId) {
+        if change == Change::Widened || !self.0.contains_key(field) {
+            self.0.insert(field.to_owned(), record);
+        }
+    }
+
+    /// Adds the remaining rows of a batch to the profile.
+    fn complete(mut self, rows: &[Row], profile: &mut Profile) -> Causes {
+        let mut reader = Reader::default();
+        for (row, value) in rows.iter().filter(|row| row.error.is_none()).filter_map(|row| Some((row, row.value()?))) {
+            // The next pass handles the values that are not JSON.
+            let _ = reader.value(value, profile, &mut |field, change| self.note(field, change, row.id()));
+        }
+        self.0.into_iter().map(|(field, record)| (field, record.to_string())).collect()
+    }
 }

@@ -2,15 +2,14 @@
 
 use config::keys::topic::*;
 
-use crate::iceberg::schema::Primitive;
-
 pub const ENABLE: &str = YEOUL_TABLE_ENABLE.name;
 const FORMAT: &str = YEOUL_TABLE_FORMAT.name;
 const COLUMNS: &str = YEOUL_TABLE_COLUMNS.name;
+const ENVELOPE: &str = YEOUL_TABLE_ENVELOPE.name;
 const RETENTION: &str = YEOUL_TABLE_RETENTION_MS.name;
 
 /// All settings of a table.
-pub const KEYS: [&str; 4] = [ENABLE, FORMAT, COLUMNS, RETENTION];
+pub const KEYS: [&str; 5] = [ENABLE, FORMAT, COLUMNS, ENVELOPE, RETENTION];
 
 /// How the lake reads values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,8 +26,9 @@ pub enum Format {
 pub struct Settings {
     pub is_enabled: bool,
     pub format: Format,
-    /// Fields with a declared type. The path of a nested field has dots.
-    pub columns: Vec<(String, Primitive)>,
+    /// A valid value of `yeoul.table.columns`.
+    pub declarations: String,
+    pub keeps_envelopes: bool,
     /// `None` keeps all rows.
     pub retention_ms: Option<i64>,
 }
@@ -45,18 +45,13 @@ impl Settings {
             FORMAT if value == "json" => self.format = Format::Json,
             FORMAT if value == "raw" => self.format = Format::Raw,
             FORMAT => self.format = Format::Auto,
-            COLUMNS => self.columns = value.split(',').filter_map(column).collect(),
+            COLUMNS => self.declarations = value.to_owned(),
+            ENVELOPE => self.keeps_envelopes = value == "none",
             RETENTION => self.retention_ms = value.parse().ok().filter(|millis| *millis >= 0),
             _ => return Err(format!("`{key}` is not a setting of a table. The settings are {}", KEYS.join(", "))),
         }
         Ok(())
     }
-}
-
-/// Parses `NAME:TYPE`.
-fn column(entry: &str) -> Option<(String, Primitive)> {
-    let (name, kind) = entry.rsplit_once(':')?;
-    Some((name.trim().to_owned(), serde_json::from_value(kind.trim().into()).ok()?))
 }
 
 #[cfg(test)]
@@ -67,7 +62,6 @@ mod tests {
     fn declared_columns_need_a_known_type() {
         let mut settings = Settings::default();
         settings.set(COLUMNS, "a:b:long, c : date").unwrap();
-        assert_eq!(settings.columns, [("a:b".into(), Primitive::Long), ("c".into(), Primitive::Date)]);
         assert!(settings.set(COLUMNS, "a:long,b:float").is_err_and(|why| why.contains("b:float")));
         assert!(settings.set("format", "json").is_err_and(|why| why.contains(FORMAT)));
     }

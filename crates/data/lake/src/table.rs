@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use crate::iceberg::manifest::{DataFile, Manifest};
 use crate::iceberg::metadata::{Metadata, Operation, Progress, Snapshot, Summary};
-use crate::iceberg::schema::Schema;
+use crate::iceberg::schema::{Schema, id};
 use names::Names;
 
 /// This many files of the final size get a manifest that later commits do not rewrite.
@@ -34,6 +34,7 @@ impl Table {
             table_uuid,
             location: names.location().to_owned(),
             last_updated_ms: 0,
+            last_column_id: id::RESERVED_MAX,
             schemas: vec![Arc::new(schema)],
             snapshots: Vec::new(),
             properties: Default::default(),
@@ -61,6 +62,18 @@ impl Table {
         if schema.fields != current.fields {
             self.metadata.schemas.push(Arc::new(Schema { id: current.id + 1, ..schema }));
         }
+    }
+
+    /// Adds a snapshot if the current snapshot has an older schema, because some engines read with the schema of the snapshot.
+    pub fn apply_schema(&mut self, now_ms: i64) {
+        if self.metadata.snapshot().is_some_and(|current| current.schema_id != self.metadata.schema().id) {
+            self.append(Vec::new(), self.progress(), now_ms);
+        }
+    }
+
+    /// Keeps only the current snapshot. An open transaction of DuckDB would read older files with the newest schema.
+    pub fn expire_history(&mut self) {
+        self.metadata.snapshots.drain(..self.metadata.snapshots.len().saturating_sub(1));
     }
 
     /// Adds a snapshot with new rows. `files` is empty if the records gave no rows.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use columns::property::{COMPLETE_AS_OF, MISSING_OFFSETS};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, debug, info, info_span, warn};
@@ -17,11 +18,6 @@ use crate::settings::Settings;
 use crate::store::Store;
 use crate::writer::{Version, newest_version};
 use tables::{Kind, Tables};
-
-/// The table has all records that were acknowledged before this time (RFC 3339).
-pub const COMPLETE_AS_OF: &str = "yeoul.complete-as-of";
-/// The number of offsets that the topic had and the table lacked.
-pub const MISSING_OFFSETS: &str = "yeoul.missing-offsets";
 
 /// The pause between fetches when the lake has read all records.
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
@@ -102,6 +98,8 @@ pub struct Status {
     pub missing_offsets: i64,
     /// Whether the missing records take longer than a query waits.
     pub is_backfilling: bool,
+    /// Since when the table has had a hidden column.
+    pub widening_since: Option<Instant>,
     pub problem: Option<Problem>,
 }
 
@@ -172,7 +170,6 @@ impl Session {
     async fn stage(&mut self, settings: &Settings) -> Result<usize> {
         let rows = self.cursor.take_rows();
         let count = rows.len();
-        self.tables.check_declarations(settings);
         self.tables.stage(rows, &self.cursor.progress.topic_id, settings).await?;
         self.collecting = Instant::now();
         Ok(count)
@@ -254,7 +251,11 @@ impl Worker {
 
     /// Takes over the tables and fills them until the worker stops.
     async fn write(&mut self) -> Result<()> {
-        let tables = Tables::open(self.shared.clone(), &self.topic).await?;
+        let mut tables = Tables::open(self.shared.clone(), &self.topic).await?;
+        let settings = self.control.borrow().settings.clone();
+        if !tables.upgrade(&settings, || self.control.borrow().is_stopping).await? {
+            return Ok(());
+        }
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
         let cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
         let now = Instant::now();
@@ -315,7 +316,9 @@ impl Worker {
     /// During a backfill, upkeep joins the commits of the rows.
     fn has_upkeep(&self, session: &Session, settings: &Settings) -> bool {
         let is_backfilling = self.status.borrow().is_backfilling;
-        let spacing = self.shared.upkeep_spacing().max(if is_backfilling { BACKFILL_SPACING } else { Duration::ZERO });
+        // Queries wait for a widening.
+        let spacing = if session.tables.is_widening() { SHORT_PAUSE } else { self.shared.upkeep_spacing() };
+        let spacing = spacing.max(if is_backfilling { BACKFILL_SPACING } else { Duration::ZERO });
         session.since_commit() >= spacing && session.tables.needs_upkeep(settings)
     }
 
@@ -362,6 +365,8 @@ impl Worker {
             status.records = session.tables.version(Kind::Records);
             status.errors = session.tables.version(Kind::Errors);
             status.missing_offsets = session.cursor.lag();
+            status.widening_since =
+                session.tables.is_widening().then(|| status.widening_since.unwrap_or_else(Instant::now));
             change(status);
         });
     }

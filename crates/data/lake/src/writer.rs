@@ -18,6 +18,8 @@ use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::{DataFile, Manifest, decode_list, encode_list};
 use crate::iceberg::metadata::Metadata;
 use crate::iceberg::schema::Schema;
+use crate::rows::Misfits;
+use crate::rows::evolution::Columns;
 use crate::rows::file::{FileWriter, is_intact};
 use crate::store::Store;
 use crate::table::Table;
@@ -199,13 +201,19 @@ impl Writer {
     }
 }
 
-/// Writes the rows of several data files to a new file. It holds one input in memory at a time.
-pub async fn merge(store: &Store, schema: &Schema, inputs: &[Arc<DataFile>], path: String) -> Result<DataFile> {
-    let mut upload = store.upload(&path)?;
+/// Writes the rows of several data files to a new file, and fills the hidden columns. It holds one input in memory at a time.
+pub async fn merge(
+    store: &Store,
+    schema: &Schema,
+    columns: &Columns,
+    inputs: &[Arc<DataFile>],
+    path: String,
+) -> Result<(DataFile, Misfits)> {
+    let (mut upload, mut misfits) = (store.upload(&path)?, Misfits::new());
     let written = async {
         let mut file = FileWriter::new(schema)?;
         for input in inputs {
-            file.merge(&read_data_file(store, &input.path).await?)?;
+            file.merge(&read_data_file(store, &input.path).await?, columns, &mut misfits)?;
             upload.put(file.take_bytes()).await?;
         }
         let (end, merged) = file.finish(path)?;
@@ -222,11 +230,11 @@ pub async fn merge(store: &Store, schema: &Schema, inputs: &[Arc<DataFile>], pat
         Ok(_) => upload.finish().await?,
         Err(_) => upload.abort().await,
     }
-    written
+    Ok((written?, misfits))
 }
 
 /// A merge must not turn a damaged file into a valid file with wrong values.
-async fn read_data_file(store: &Store, path: &str) -> Result<Bytes> {
+pub async fn read_data_file(store: &Store, path: &str) -> Result<Bytes> {
     store.get_paced(path).await?.filter(|file| is_intact(file)).ok_or_else(|| LakeError::Damaged(path.to_owned()))
 }
 

@@ -6,14 +6,15 @@
 //! # A query
 //!
 //! 1. `query` (pure) finds the topics in the query. The caller fetches their committed records, in the steps of `window` (pure).
-//! 2. `rows` (pure) turns each record into a line of JSON, and widens the column types. The lines go to temporary files without names.
+//! 2. `rows` (pure) turns each record into a line of JSON, and adds it to the profile, which starts from the lake's `catalog`.
+//!    The lines go to temporary files without names. If DuckDB would misread them, `fields` (pure) converts them to the final types.
 //! 3. `yeoul sql` starts the user's DuckDB with the views.
 //! 4. The console takes the same steps with the viewer's permissions. There, `sandbox` locks DuckDB, and `confinement` confines its
 //!    process.
 
-mod columns;
+pub mod catalog;
 pub mod confinement;
-mod json_type;
+mod fields;
 pub mod names;
 pub mod program;
 pub mod query;

@@ -34,6 +34,8 @@ const FUNCTIONS_WITH_FROM: [&str; 4] = ["extract", "overlay", "substring", "trim
 /// The databases that exist without ATTACH.
 const DATABASES: [&str; 3] = ["memory", "system", "temp"];
 
+const LAKE_PREFIX: &str = "lake.topics.";
+
 /// A query and its topics.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Query {
@@ -41,6 +43,8 @@ pub struct Query {
     pub text: String,
     /// The topics, in the order of their use. A topic can occur several times.
     pub topics: Vec<String>,
+    /// The tables that the query names as `lake.topics.NAME`, unless it attaches `lake` itself.
+    pub lake_tables: Vec<String>,
     /// Whether the query has SHOW TABLES or SHOW ALL TABLES, or uses `information_schema`.
     pub lists_tables: bool,
 }
@@ -53,10 +57,18 @@ impl Query {
             || tokens.iter().any(|token| token.is(&["information_schema"]));
         let mut query = Query { lists_tables, ..Query::default() };
         let attaches = tokens.iter().any(|token| token.is(&["attach"]));
+        let attaches_lake = attaches && tokens.windows(2).any(|pair| pair[0].is(&["as"]) && pair[1].is(&["lake"]));
         let mut copied = 0;
         for (range, name) in tables(text, &tokens) {
             let topic = names::resolve(name, existing);
             query.topics.extend(topic.map(str::to_owned));
+            if let Some((end, table)) = lake_table(text, &range, &tokens).filter(|_| topic.is_none() && !attaches_lake)
+            {
+                query.lake_tables.push(table.to_owned());
+                query.text.extend([&text[copied..range.start], LAKE_PREFIX, &identifier(table)]);
+                copied = end;
+                continue;
+            }
             // With quotes, a misspelled topic is a missing table for DuckDB, and not a syntax error.
             let is_misspelled = range.len() == name.len() && is_only_valid_as_topic(name, attaches);
             if let Some(name) = topic.or(is_misspelled.then_some(name)) {
@@ -68,6 +80,17 @@ impl Query {
         query.text += &text[copied..];
         query
     }
+}
+
+/// Returns the end and the last part of `lake.topics.NAME`. A name in quotes follows the range.
+fn lake_table<'a>(text: &'a str, range: &Range<usize>, tokens: &'a [Token]) -> Option<(usize, &'a str)> {
+    let parts = text[range.clone()].split_at_checked(LAKE_PREFIX.len());
+    let (_, name) = parts.filter(|(prefix, _)| prefix.eq_ignore_ascii_case(LAKE_PREFIX))?;
+    if !name.is_empty() {
+        return Some((range.end, name));
+    }
+    let quoted = tokens.iter().find(|token| token.start == range.end && token.kind == Kind::Quoted)?;
+    Some((quoted.end(), quoted.unquoted()))
 }
 
 /// Returns whether a name without quotes cannot be a table of DuckDB. A name of three parts starts with a database.
@@ -235,6 +258,14 @@ mod tests {
         for text in ["from x.y, 'x-y.csv', memory.main.x", "attach 'x.db'; from x.y.z"] {
             assert_eq!(resolve(text).text, text);
         }
+    }
+
+    #[test]
+    fn a_table_of_the_lake_is_not_read_as_a_topic() {
+        let query = resolve(r#"from lake.topics.a, Lake.topics.x-y.z join lake.topics."b" t on true, c"#);
+        assert_eq!(query.text, r#"from lake.topics."a", lake.topics."x-y.z" join lake.topics."b" t on true, "c""#);
+        assert_eq!((query.lake_tables.join(" "), query.topics.join(" ")), ("a x-y.z b".into(), "c".into()));
+        assert!(resolve("attach 'yeoul' as lake (type iceberg); from lake.topics.a").lake_tables.is_empty());
     }
 
     #[test]

@@ -1,12 +1,19 @@
 //! Turns records into lines of JSON, and collects the columns that these lines need (pure).
+//!
+//! A line has the record's own parts, a tab, and the unchanged fields of its value. The types are known only after the last record.
+//! If [`Rows::finish`] then finds that DuckDB would misread the lines, the caller passes them through [`Rows::convert`].
 
-use std::collections::HashMap;
-use std::io::{self, Write};
+use std::collections::BTreeMap;
+use std::io::{self, BufRead, Write};
 
+use columns::json::{Document, quote};
+use columns::{Declaration, Layout, OMITTED_FIELDS, Profile, Reader, property};
+use config::Overrides;
+use config::keys::topic::{YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE};
 use data_encoding::BASE64;
 
-use super::columns::Columns;
-use super::json_type::{is_object, members};
+use super::catalog::LakeTable;
+use super::fields::{Writer, is_plain};
 
 /// DuckDB counts microseconds in 64 bits. A later timestamp becomes NULL.
 const TIMESTAMP_MS_MAX: i64 = 9_000_000_000_000_000;
@@ -43,14 +50,20 @@ pub struct Record<'a, H> {
 }
 
 /// A description of all lines of a topic.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct Rows {
-    pub(crate) columns: Columns,
+    profile: Profile,
+    declarations: Vec<Declaration>,
+    reader: Reader,
+    /// The columns of the values, after [`Rows::finish`].
+    pub layout: Layout,
+    /// The number of values that did not fit a declared type, by the path of their column.
+    pub misfits: BTreeMap<String, u64>,
     pub(crate) keys: Content,
     pub(crate) header_values: Content,
     /// The values that are not JSON objects.
     pub(crate) other_values: Content,
-    /// Whether a field got no column.
+    /// Whether the columns lack a value.
     pub(crate) has_rest: bool,
     /// The number of lines.
     pub count: usize,
@@ -58,6 +71,64 @@ pub struct Rows {
 }
 
 impl Rows {
+    /// Starts with the settings of a topic, and with the profile of its table, so that both have the same columns.
+    pub fn new(settings: &Overrides, table: Option<&LakeTable>) -> Rows {
+        let own = settings.get(YEOUL_TABLE_COLUMNS.name).map(String::as_str).filter(|text| !text.is_empty());
+        let declared = own.or_else(|| table?.property(property::DECLARATIONS)).unwrap_or_default();
+        let mut empty = Profile::default();
+        empty.keeps_envelopes = settings.get(YEOUL_TABLE_ENVELOPE.name).is_some_and(|value| value.trim() == "none");
+        let profile = table.and_then(LakeTable::profile).filter(Profile::has_fields).unwrap_or(empty);
+        Rows { profile, declarations: Declaration::parse_list(declared).unwrap_or_default(), ..Rows::default() }
+    }
+
+    /// Determines the columns after the last record. Returns whether all lines must pass through [`Rows::convert`].
+    pub fn finish(&mut self) -> bool {
+        self.layout = Layout::of(&mut self.profile, &self.declarations);
+        !self.declarations.is_empty() || self.omits_fields() || self.profile.is_irregular() || !is_plain(&self.layout)
+    }
+
+    /// Converts about 1 MiB of lines to the final types. Returns the number of written bytes, which is 0 at the end.
+    ///
+    /// # Errors
+    /// Reading or writing fails, or the lines are not from [`Rows::write`].
+    pub fn convert(&mut self, lines: &mut impl BufRead, converted: &mut impl Write) -> io::Result<usize> {
+        let (mut line, mut out, mut tokens) = (String::new(), String::new(), Vec::new());
+        while out.len() < 1 << 20 && lines.read_line(&mut line)? > 0 {
+            let (start, (parts, fields)) = (out.len(), line.split_once("\t,").unwrap_or((&line, "")));
+            out.push_str(parts);
+            if !fields.is_empty() {
+                let object = ["{", fields].concat();
+                self.convert_fields(
+                    Document::parse(object.as_bytes(), &mut tokens).map_err(io::Error::other)?,
+                    &mut out,
+                );
+            }
+            self.line_bytes_max = self.line_bytes_max.max(out.len() - start);
+            line.clear();
+        }
+        converted.write_all(out.as_bytes()).map(|()| out.len())
+    }
+
+    fn convert_fields(&mut self, document: Document, out: &mut String) {
+        let rest = Writer { document, out, misfits: &mut self.misfits, path: Vec::new() }.members(&self.layout, 0);
+        if let Some(rest) = document.excerpt(&rest) {
+            self.has_rest = true;
+            out.push_str(",\"_rest\":");
+            quote(&rest, out);
+        }
+        out.push_str("}\n");
+    }
+
+    /// Whether some top-level fields exceed a limit, and are only in `_rest`.
+    pub fn omits_fields(&self) -> bool {
+        self.profile.omits_fields
+    }
+
+    /// Returns a sentence for each reason why the columns lack values.
+    pub fn notices(&self) -> Vec<String> {
+        self.misfits.iter().map(misfit_notice).chain(self.omits_fields().then(|| OMITTED_FIELDS.to_owned())).collect()
+    }
+
     /// Appends the line of a record.
     pub fn write<'a>(
         &mut self,
@@ -69,7 +140,8 @@ impl Rows {
         if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
             write!(lines, ",\"_timestamp\":{}", record.timestamp)?;
         }
-        if let Some(key) = record.key {
+        let unwrapped = record.key.and_then(|key| self.reader.unwrap_key(key, &self.profile));
+        if let Some(key) = unwrapped.as_ref().map_or(record.key, |payload| payload.as_ref().map(String::as_bytes)) {
             self.keys = self.keys.max(write_bytes("_key", key, lines)?);
         }
         self.write_headers(record.headers, lines)?;
@@ -98,43 +170,22 @@ impl Rows {
     }
 
     fn write_value(&mut self, value: &[u8], lines: &mut Vec<u8>) -> io::Result<()> {
-        match str::from_utf8(value).map(|text| text.trim_matches([' ', '\t', '\r', '\n'])) {
-            Ok(text) if self.columns.accept(text) => {
-                let fields = text[1..text.len() - 1].trim_ascii();
-                lines.extend((!fields.is_empty()).then_some(b','));
+        match self.reader.value(value, &mut self.profile, &mut |_, _| {}).map(|parsed| parsed.document.source(0)) {
+            Ok(object) => {
+                let fields = object[1..object.len() - 1].trim_ascii();
+                lines.extend_from_slice(if fields.is_empty() { b"" } else { b"\t," });
                 write_in_one_line(fields, lines);
             }
-            Ok(text) if is_object(text) => self.write_fields(text, lines)?,
-            _ => self.other_values = self.other_values.max(write_bytes("_value", value, lines)?),
-        }
-        Ok(())
-    }
-
-    /// Writes each field with the name of its column. Of several fields with the same name, the last counts.
-    fn write_fields(&mut self, object: &str, lines: &mut Vec<u8>) -> io::Result<()> {
-        let fields: Vec<(String, &str)> = members(object).collect();
-        let last: HashMap<&String, usize> = fields.iter().enumerate().map(|(index, (name, _))| (name, index)).collect();
-        let mut rest = Vec::new();
-        for (_, (name, value)) in fields.iter().enumerate().filter(|(index, (name, _))| last[name] == *index) {
-            match self.columns.widen(name, value) {
-                Some(column) => write_field(column, value, lines)?,
-                None => write_field(name, value, &mut rest)?,
-            }
-        }
-        if let Some(fields) = rest.strip_prefix(b",") {
-            self.has_rest = true;
-            lines.extend_from_slice(&[b",\"_rest\":{", fields, b"}"].concat());
+            Err(_) => self.other_values = self.other_values.max(write_bytes("_value", value, lines)?),
         }
         Ok(())
     }
 }
 
-fn write_field(name: &str, value: &str, lines: &mut Vec<u8>) -> io::Result<()> {
-    lines.push(b',');
-    serde_json::to_writer(&mut *lines, name)?;
-    lines.push(b':');
-    write_in_one_line(value, lines);
-    Ok(())
+pub(crate) fn misfit_notice((path, count): (&String, &u64)) -> String {
+    format!(
+        "the column `{path}` is null for {count} of its values, because they do not fit its type in yeoul.table.columns. `_rest` has them"
+    )
 }
 
 /// In valid JSON, a line break can occur only between tokens.
@@ -159,9 +210,10 @@ mod tests {
     #[test]
     fn each_value_becomes_one_line_on_both_paths() {
         for (value, fields) in [
-            (&b" {\"a\":\n0.1234567890123456789}\n"[..], r#","a":0.1234567890123456789"#),
+            (&b" {\"a\":\n0.1234567890123456789}\n"[..], r#","a":{"text":"0.1234567890123456789"}"#),
             (b"{ }", ""),
-            (br#"{"a":1,"_offset":2,"a":3}"#, r#","_offset_1":2,"a":3"#),
+            (br#"{"a":1,"_offset":null,"a":3,"b":[]}"#, r#","a":"3","_rest":"{\"b\":[]}""#),
+            (br#"{"a":[1.5],"b":null}"#, "\t,\"a\":[1.5],\"b\":null"),
             (b"{}\n{}", r#","_value":"{}\n{}""#),
             (b"\xff", r#","_value:base64":"/w==""#),
         ] {
@@ -175,6 +227,9 @@ mod tests {
             };
             let (mut rows, mut lines) = (Rows::default(), Vec::new());
             (0..2).for_each(|_| rows.write(record.clone(), &mut lines).unwrap());
+            if rows.finish() {
+                rows.convert(&mut &*std::mem::take(&mut lines), &mut lines).unwrap();
+            }
             assert_eq!(
                 String::from_utf8(lines).unwrap(),
                 format!("{{\"_partition\":1,\"_offset\":2{fields}}}\n").repeat(2)

@@ -1,5 +1,7 @@
 //! The SQL that shows the files of a topic as a view (pure).
 
+use columns::{Column, Primitive, Type};
+
 use super::rows::{Content, Rows};
 use super::tokens::{identifier, literal};
 
@@ -10,7 +12,7 @@ const LINE_BYTES: usize = 16 << 20;
 const PARTS: [(&str, &str); 9] = [
     ("_value", "VARCHAR"),
     ("_value:base64", "VARCHAR"),
-    ("_rest", "JSON"),
+    ("_rest", "VARCHAR"),
     ("_partition", "INTEGER"),
     ("_offset", "BIGINT"),
     ("_timestamp", "BIGINT"),
@@ -21,7 +23,7 @@ const PARTS: [(&str, &str); 9] = [
 
 /// Returns the statement that creates the view of a topic.
 pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
-    let fields = rows.columns.list().iter().map(|(name, known)| (name.as_str(), known.sql()));
+    let fields = rows.layout.columns().iter().map(|column| (column.name.as_str(), sql_type(&column.kind, "VARCHAR")));
     let types = fields.chain(PARTS.map(|(name, sql)| (name, sql.to_owned())));
     let types: Vec<String> = types.map(|(name, sql)| format!("{}: {}", identifier(name), literal(&sql))).collect();
     let paths: Vec<String> = paths.iter().map(|path| literal(path)).collect();
@@ -36,6 +38,23 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
     )
 }
 
+/// Returns the type that DuckDB also gives the column of the lake's table, with `binary` as the type of bytes.
+fn sql_type(kind: &Type, binary: &str) -> String {
+    match kind {
+        Type::Scalar(scalar) if scalar.kind == Primitive::Binary => binary.to_owned(),
+        // DuckDB knows Iceberg's other names.
+        Type::Scalar(scalar) => scalar.kind.to_string(),
+        Type::Mixed => "STRUCT(text VARCHAR)".to_owned(),
+        Type::List(element) => format!("{}[]", sql_type(element, binary)),
+        Type::Map(value) => format!("MAP(VARCHAR, {})", sql_type(value, binary)),
+        Type::Struct(layout) => {
+            let fields =
+                layout.columns().iter().map(|it| format!("{} {}", identifier(&it.name), sql_type(&it.kind, binary)));
+            format!("STRUCT({})", Vec::from_iter(fields).join(", "))
+        }
+    }
+}
+
 /// Returns the statement for a view that only SHOW TABLES uses. Reading it fails.
 pub fn placeholder(topic: &str) -> String {
     let error = literal(&format!("the topic was not read. Add --topic {topic}"));
@@ -44,7 +63,7 @@ pub fn placeholder(topic: &str) -> String {
 
 /// Returns the names of the columns in the view of a topic.
 pub fn columns(rows: &Rows) -> Vec<String> {
-    let fields = rows.columns.list().iter().map(|(name, _)| name.as_str());
+    let fields = rows.layout.columns().iter().map(|column| column.name.as_str());
     let optional = [has_value(rows).then_some("_value"), rows.has_rest.then_some("_rest")].into_iter().flatten();
     fields
         .chain(optional)
@@ -54,11 +73,11 @@ pub fn columns(rows: &Rows) -> Vec<String> {
 }
 
 fn has_value(rows: &Rows) -> bool {
-    rows.other_values != Content::Null || rows.columns.list().is_empty()
+    rows.other_values != Content::Null || rows.layout.columns().is_empty()
 }
 
 fn selection(rows: &Rows) -> Vec<String> {
-    let mut columns: Vec<String> = rows.columns.list().iter().map(|(name, _)| identifier(name)).collect();
+    let mut columns: Vec<String> = rows.layout.columns().iter().map(field).collect();
     if has_value(rows) {
         columns.push(format!("{} AS _value", bytes("_value", "\"_value:base64\"", rows.other_values)));
     }
@@ -72,6 +91,12 @@ fn selection(rows: &Rows) -> Vec<String> {
         format!("[{header} FOR header IN coalesce(_headers, [])] AS _headers"),
     ]);
     columns
+}
+
+/// Only a cast decodes the `\xNN` of bytes. `read_json` does not.
+fn field(column: &Column) -> String {
+    let (name, kind) = (identifier(&column.name), sql_type(&column.kind, "BLOB"));
+    if kind.contains("BLOB") { format!("{name}::{kind} AS {name}") } else { name }
 }
 
 /// Returns the expression for a column of bytes: VARCHAR if all its values are UTF-8, or else BLOB.

@@ -7,10 +7,12 @@ mod duckdb;
 mod output;
 mod reader;
 
+use std::collections::BTreeSet;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
+use sql::catalog::Catalog;
 use sql::query::Query;
 use sql::scratch::Scratch;
 use sql::{names, view};
@@ -52,6 +54,9 @@ pub struct SqlArgs {
     /// Topics for the prompt [default: all], or in addition to the topics of the query
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
+    /// Catalog of `yeoul lake`; if it answers, topics get the types of their tables, and queries can use lake.topics.NAME
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:8181")]
+    catalog: String,
     /// DuckDB's program [default: duckdb in $PATH or in ~/.duckdb/cli/latest]
     #[arg(long, value_name = "FILE")]
     duckdb: Option<PathBuf>,
@@ -107,7 +112,7 @@ async fn interruptible<T>(
 
 /// Reads the topics of a query, and prints its result.
 async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'_>) -> Result<(), Failure> {
-    let mut reader = Reader::connect(&args.brokers, scratch).await?;
+    let mut reader = Reader::connect(&args.brokers, Catalog(&args.catalog), scratch).await?;
     let existing = reader.topic_names();
     let query = Query::resolve(text, &existing);
     let topics = names::select(args.topic.iter().chain(&query.topics), &existing).map_err(Failure::Failed)?;
@@ -120,12 +125,48 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
     if query.lists_tables {
         views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
     }
-    duckdb.query(&views, &query.text, args.output, &existing).await
+    for name in BTreeSet::from_iter(&query.lake_tables) {
+        check_lake_table(&args.catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
+    }
+    views.extend((!query.lake_tables.is_empty()).then(|| Catalog(&args.catalog).attach()));
+    let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
+    if let Err(Failure::Failed(_)) = answered {
+        tables.iter().for_each(explain_columns);
+    }
+    answered
+}
+
+/// A renamed or mixed column is a likely reason for a failed query.
+fn explain_columns(table: &Table) {
+    table
+        .rows
+        .layout
+        .notices()
+        .iter()
+        .take(10)
+        .for_each(|notice| say(format_args!("Topic `{}`: {notice}.", table.topic)));
+}
+
+/// Says what a table of the lake lacks, because DuckDB gives no sign.
+async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<(), String> {
+    let failed = |why| {
+        format!("Cannot load the table `{name}` from the catalog at {url}: {why}. Start `yeoul lake`, or set --catalog")
+    };
+    let table = Catalog(url).load(name).await.map_err(failed)?.ok_or_else(|| {
+        format!("The lake has no table `{name}`. A topic gets a table with the setting yeoul.table.enable=true")
+    })?;
+    if table.is_foreign(cluster_id) {
+        return Err(format!(
+            "The table `{name}` at {url} belongs to another cluster. Check --catalog and --bootstrap-server"
+        ));
+    }
+    table.notices().iter().for_each(|notice| say(format_args!("Table `{name}`: {notice}.")));
+    Ok(())
 }
 
 /// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.
 async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>, Failure> {
-    let mut reader = Reader::connect(&args.brokers, scratch).await?;
+    let mut reader = Reader::connect(&args.brokers, Catalog(&args.catalog), scratch).await?;
     let mut tables = Vec::new();
     if args.topic.is_empty() {
         tables = read_user_topics(&mut reader, args.bytes_max()).await?;
@@ -140,6 +181,10 @@ async fn read_for_prompt(args: &SqlArgs, scratch: &Scratch) -> Result<Vec<Table>
     say(format_args!(
         "Read {topics} ({bytes}). `show tables;` lists them. To see newer records, start the command again."
     ));
+    // An automatic ATTACH would make DuckDB download three extensions before each first prompt.
+    if let Some(catalog) = reader.catalog {
+        say(format_args!("For the tables lake.topics.NAME, enter: {}", catalog.attach().trim_end()));
+    }
     Ok(tables)
 }
 

@@ -21,6 +21,8 @@ pub struct Monitoring {
     pub is_console_readonly: bool,
     /// `yeoul.console.listener.name`, in upper case.
     pub console_listener: Option<String>,
+    /// `yeoul.console.lake.url`.
+    pub lake_url: Option<String>,
     /// `yeoul.cluster.name`.
     pub cluster_name: Option<String>,
     /// `yeoul.slow.request.ms`; `None` disables the log.
@@ -50,6 +52,7 @@ impl Monitoring {
             has_console: layers.get(YEOUL_CONSOLE_ENABLE),
             is_console_readonly: layers.get(YEOUL_CONSOLE_READONLY),
             console_listener: text(layers, YEOUL_CONSOLE_LISTENER_NAME).map(str::to_uppercase),
+            lake_url: text(layers, YEOUL_CONSOLE_LAKE_URL).map(str::to_owned),
             cluster_name: text(layers, YEOUL_CLUSTER_NAME).map(str::to_owned),
             slow_request: slow_request(layers),
             traces_endpoint: text(layers, YEOUL_TRACES_ENDPOINT).map(endpoint).transpose()?,

@@ -64,4 +64,12 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The query did not run, because the batch at offset {offset} of partition {partition} is unreadable: {reason}.",
         "{partition}번 파티션의 오프셋 {offset}에 있는 배치를 읽을 수 없어 쿼리를 실행하지 않았습니다: {reason}.",
     ),
+    (
+        "The columns of the messages need too much space. Use the command `yeoul sql`.",
+        "메시지의 열에 필요한 공간이 너무 큽니다. `yeoul sql` 명령을 사용하세요.",
+    ),
+    (
+        "This page reads only topics. For the lake's tables, use the command `yeoul sql`.",
+        "이 페이지는 토픽만 읽습니다. 레이크의 테이블에는 `yeoul sql` 명령을 사용하세요.",
+    ),
 ];

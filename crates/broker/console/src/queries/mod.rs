@@ -17,7 +17,7 @@ use sql::{names, program, view};
 pub(crate) use self::run::Run;
 use crate::prelude::*;
 use crate::safety::may_be_foreign;
-use crate::topics::{is_internal, read_lines};
+use crate::topics::{Gaps, is_internal, read_lines};
 
 const QUERY_BYTES_MAX: usize = 10_000;
 const TOPICS_MAX: usize = 8;
@@ -69,6 +69,8 @@ struct Table {
     complete: bool,
     /// The number of messages above 4 MiB. Their rows have no key, no value and no headers.
     oversized: usize,
+    #[serde(flatten)]
+    gaps: Gaps,
     columns: Vec<String>,
 }
 
@@ -112,7 +114,8 @@ async fn download(cx: Context, input: Download) -> Result<Response> {
     // Only the name of the file can say that messages are missing.
     let newest = if tables.iter().all(|table| table.complete) { "" } else { "-of-newest-messages" };
     let small = if tables.iter().all(|table| table.oversized == 0) { "" } else { "-without-large-messages" };
-    Ok(attachment(&format!("result{newest}{small}.{extension}"), "application/octet-stream", content))
+    let fitting = if tables.iter().all(|table| table.gaps.misfits.is_empty()) { "" } else { "-without-misfits" };
+    Ok(attachment(&format!("result{newest}{small}{fitting}.{extension}"), "application/octet-stream", content))
 }
 
 /// Returns DuckDB's program, or an error with the command that installs it.
@@ -152,6 +155,7 @@ async fn execute<T: Send + 'static>(
                 messages,
                 complete,
                 oversized: lines.oversized,
+                gaps: Gaps::new(&lines.rows.misfits, lines.rows.omits_fields()),
                 columns,
             });
             inputs.extend(lines.paths);
@@ -184,6 +188,13 @@ impl Plan {
         let visible: Vec<String> =
             all.filter(|name| cx.allows(Operation::Describe, ResourceType::Topic, name)).collect();
         let query = Query::resolve(text, &visible);
+        if !query.lake_tables.is_empty() {
+            return Err(Error::invalid(t!(
+                cx,
+                "This page reads only topics. For the lake's tables, use the command `yeoul sql`."
+            ))
+            .field("q"));
+        }
         let used = BTreeSet::from_iter(query.topics);
         if used.len() > TOPICS_MAX {
             return Err(Error::invalid(t!(cx, "A query can read at most {n} topics.", n = TOPICS_MAX)).field("q"));

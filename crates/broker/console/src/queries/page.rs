@@ -65,6 +65,7 @@ fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
             h2 #result { (t!(cx, "Result")) }
             @for table in answer.tables.iter().filter(|table| !table.complete) { (incomplete(cx, text, table)) }
             @for table in answer.tables.iter().filter(|table| table.oversized > 0) { (oversized(cx, table)) }
+            @for table in &answer.tables { (table.gaps.render(cx, &table.topic)) }
             p.row {
                 span {
                     (t!(cx, "{rows} from {messages} in {seconds} s.", rows = rows, messages = messages, seconds = seconds))

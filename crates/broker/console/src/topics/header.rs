@@ -153,6 +153,7 @@ pub(crate) enum TopicTab {
     Messages,
     Groups,
     Partitions,
+    Table,
     Settings,
 }
 
@@ -168,6 +169,7 @@ pub(super) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
         (TopicTab::Messages, t!(cx, "Messages"), url()),
         (TopicTab::Groups, t!(cx, "Groups"), url().join("groups")),
         (TopicTab::Partitions, t!(cx, "Partitions"), url().join("partitions")),
+        (TopicTab::Table, t!(cx, "Table"), url().join("table")),
         (TopicTab::Settings, t!(cx, "Settings"), url().join("settings")),
     ];
     let tabs = tabs.map(|(tab, label, url)| Tab { label, url, count: None, is_current: tab == current });

@@ -372,4 +372,33 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("default", "기본값"),
     ("Change {setting}", "{setting} 변경"),
     ("Show all {n} settings", "설정 {n}개 모두 보기"),
+    ("Table", "테이블"),
+    ("Column", "열"),
+    ("Column type", "열 타입"),
+    (
+        "Values that do not fit column {column} of {topic}: {count}. Sums miss them, and `_rest` has them. Change the type in `yeoul.table.columns`.",
+        "{topic} 토픽의 {column} 열에 맞지 않는 값: {count}개. 이 값은 합계에서 빠지며 `_rest`에 있습니다. `yeoul.table.columns`에서 타입을 바꾸세요.",
+    ),
+    (
+        "Some fields of {topic} have no column, because their names are too many or too long. `_rest` has them.",
+        "이름이 너무 많거나 길어서 {topic} 토픽의 일부 필드에는 열이 없습니다. 이 필드는 `_rest`에 있습니다.",
+    ),
+    (
+        "The lake has no table of this topic. To get one, set `yeoul.table.enable=true` for the topic.",
+        "레이크에 이 토픽의 테이블이 없습니다. 테이블을 만들려면 토픽에 `yeoul.table.enable=true`를 설정하세요.",
+    ),
+    (
+        "No lake answers. Start `yeoul lake` beside this broker, or set its address in `yeoul.console.lake.url`.",
+        "응답하는 레이크가 없습니다. 이 브로커가 있는 머신에서 `yeoul lake`를 시작하거나 `yeoul.console.lake.url`에 주소를 설정하세요.",
+    ),
+    ("The table has all messages from before {time}.", "테이블에 {time} 이전의 메시지가 모두 있습니다."),
+    (
+        "Queries can miss newer messages. Missing offsets at the last commit: {count}.",
+        "쿼리에서 최근 메시지가 빠질 수 있습니다. 마지막 커밋에서 빠진 오프셋: {count}개.",
+    ),
+    ("The lake adds the newest messages before each query.", "레이크는 쿼리마다 최신 메시지를 먼저 추가합니다."),
+    (
+        "Unavailable while it widens. Files left: {count}.",
+        "타입을 넓히는 동안에는 사용할 수 없습니다. 남은 파일: {count}개.",
+    ),
 ];

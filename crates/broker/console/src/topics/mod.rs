@@ -14,11 +14,13 @@ mod partitions;
 mod produce;
 mod setting;
 mod settings;
+mod table;
 
 pub(crate) use create::create_with_defaults;
 pub(crate) use header::{Header, TopicTab, header, page};
 pub(crate) use messages::{MESSAGE_BYTES_MAX, Searchers, is_internal, read_lines};
 pub(crate) use produce::produce_text;
+pub(crate) use table::Gaps;
 
 use crate::prelude::*;
 
@@ -31,6 +33,7 @@ pub(crate) fn routes(routes: &mut Routes) {
     partitions::routes(routes);
     grow::routes(routes);
     settings::routes(routes);
+    table::routes(routes);
     setting::routes(routes);
     delete_messages::routes(routes);
     delete::routes(routes);

@@ -5,21 +5,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
+use columns::PARTITION_ALIAS;
+use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
 use tokio::time::timeout;
 
 use crate::error::Result;
 use crate::iceberg::schema::id;
-use crate::rows::inference::PARTITION_ALIAS;
 use crate::table::names;
 use crate::topics::{Workers, is_topic_name};
 use crate::worker::tables::Kind;
-use crate::worker::{COMPLETE_AS_OF, MISSING_OFFSETS, Problem, Status};
+use crate::worker::{Problem, Status};
 use crate::writer::{Version, newest_version};
 
 const ERRORS_SUFFIX: &str = ".errors";
 /// `true` if the table has all records that were acknowledged before the request.
 const COMPLETE: &str = "yeoul.complete";
-const INCOMPLETE_REASON: &str = "yeoul.incomplete-reason";
 
 /// Returns the names of all tables, including the tables of deleted topics.
 pub async fn list(workers: &Workers) -> Result<BTreeSet<String>> {
@@ -50,6 +50,16 @@ pub async fn load(name: &str, workers: &Workers) -> Result<Option<Version>> {
         [only] if only != name => load_exactly(only, asked, workers).await,
         _ => Ok(None),
     }
+}
+
+/// Returns the last commit of a table that this process fills, without causing a commit. It gives a reason only for a lasting delay.
+pub fn peek(topic: &str, workers: &Workers) -> Option<Version> {
+    let status = workers.get(topic)?.status.borrow().clone();
+    let mut table = status.records.as_deref()?.clone().with_status(Some(&status), Instant::now());
+    if status.problem.is_none() && !status.is_backfilling {
+        table.metadata.properties.remove(INCOMPLETE_REASON);
+    }
+    Some(table)
 }
 
 async fn load_exactly(name: &str, asked: Instant, workers: &Workers) -> Result<Option<Version>> {
@@ -83,7 +93,9 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
 /// Asks the topic's worker for a commit, and returns its status afterwards. `None` if the topic has no worker.
 async fn wait_for_commit(topic: &str, asked: Instant, workers: &Workers) -> Option<Status> {
     let wait_max = workers.shared.wait_max();
-    let is_settled = |status: &Status| status.covers(asked) || status.is_backfilling;
+    // A small table widens while the query waits. A long rewrite must not delay the queries of the other columns.
+    let widens = |status: &Status| status.widening_since.is_some_and(|since| since.elapsed() < wait_max);
+    let is_settled = |status: &Status| (status.covers(asked) && !widens(status)) || status.is_backfilling;
     let wait = async {
         loop {
             let mut handle = workers.get(topic)?;
@@ -109,6 +121,7 @@ fn reason(status: Option<&Status>) -> &str {
         None => "this process does not fill the table: the topic is deleted, not selected, or no broker is reachable",
         Some(Status { problem: Some(problem), .. }) => &problem.text,
         Some(Status { is_backfilling: true, .. }) => "the lake is filling the table with older records",
+        Some(Status { records: None, .. }) => "the lake is opening or upgrading the table",
         Some(_) => "the commit took longer than the catalog waits",
     }
 }

@@ -32,6 +32,7 @@ pub struct ColumnStatistics {
     pub id: i32,
     /// The compressed size of the column.
     pub bytes: i64,
+    /// `None` in lists and maps, where the number of values is also unknown.
     pub nulls: Option<i64>,
     pub lower: Option<Vec<u8>>,
     pub upper: Option<Vec<u8>>,
@@ -103,7 +104,7 @@ fn encode_file(out: &mut Encoder, file: &DataFile) {
     out.long(file.bytes);
     let columns = file.columns.iter();
     let counts: [fn(&ColumnStatistics, i64) -> Option<i64>; 3] =
-        [|column, _| Some(column.bytes), |_, rows| Some(rows), |column, _| column.nulls];
+        [|column, _| Some(column.bytes), |column, rows| column.nulls.and(Some(rows)), |column, _| column.nulls];
     for count in counts {
         let pairs = columns.clone().filter_map(|column| Some((column.id, count(column, file.rows)?)));
         out.present().array(pairs, |out, (id, count)| {

@@ -15,6 +15,8 @@ pub struct Metadata {
     pub table_uuid: String,
     pub location: String,
     pub last_updated_ms: i64,
+    /// The highest field id that any schema has used or reserved.
+    pub last_column_id: i32,
     /// The last schema is the current schema. The list is never empty.
     pub schemas: Vec<Arc<Schema>>,
     /// From old to new, with increasing timestamps. The last snapshot is the current snapshot.
@@ -44,7 +46,6 @@ impl Metadata {
         let derived = [
             ("format-version", json!(2)),
             ("last-sequence-number", json!(current.map_or(0, |current| current.sequence_number))),
-            ("last-column-id", json!(self.schema().id_max())),
             ("current-schema-id", json!(self.schema().id)),
             ("current-snapshot-id", json!(current.map_or(-1, |current| current.snapshot_id))),
             ("refs", current.map_or(json!({}), main)),
@@ -104,6 +105,8 @@ pub struct Summary {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Progress {
+    /// Versions without profiles require the old key, so they refuse the table instead of adding values that the profile lacks.
+    #[serde(rename = "topic-uuid", alias = "topic-id")]
     pub topic_id: String,
     pub partitions: BTreeMap<i32, Position>,
     /// The number of offsets that the broker deleted before the lake read them.

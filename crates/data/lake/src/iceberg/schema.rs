@@ -1,5 +1,6 @@
 //! The columns of a table, in the JSON form of Iceberg's metadata.
 
+pub use columns::Primitive;
 use serde::{Deserialize, Serialize};
 
 /// The field ids of the columns that do not come from the value's fields. They are the same in all tables.
@@ -19,30 +20,10 @@ pub mod id {
     pub const RESERVED_MAX: i32 = 20;
 }
 
-/// The maximum number of columns for the value's fields. Each nested field counts.
-pub const COLUMNS_MAX: usize = 500;
-
-/// A type without nested fields.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Primitive {
-    Boolean,
-    Int,
-    Long,
-    Double,
-    Date,
-    /// Microseconds, without a time zone.
-    Timestamp,
-    /// Microseconds since 1970 in UTC.
-    Timestamptz,
-    String,
-    Binary,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Type {
-    Primitive(Primitive),
+    Primitive(#[serde(with = "columns::type_name")] Primitive),
     Nested(Nested),
 }
 
@@ -51,6 +32,7 @@ pub enum Type {
 pub enum Nested {
     Struct { fields: Vec<Field> },
     List { element_id: i32, element: Box<Type>, element_required: bool },
+    Map { key_id: i32, key: Box<Type>, value_id: i32, value: Box<Type>, value_required: bool },
 }
 
 impl Type {
@@ -62,26 +44,11 @@ impl Type {
         Type::Nested(Nested::List { element_id, element: Box::new(element), element_required: false })
     }
 
-    /// Returns the number of Parquet columns.
-    pub fn columns(&self) -> usize {
-        match self {
-            Type::Primitive(_) => 1,
-            Type::Nested(Nested::Struct { fields }) => fields.iter().map(|field| field.kind.columns()).sum(),
-            Type::Nested(Nested::List { element, .. }) => element.columns(),
-        }
+    /// Returns a map whose keys are strings.
+    pub fn map(key_id: i32, value_id: i32, value: Type) -> Type {
+        let key = Box::new(Type::Primitive(Primitive::String));
+        Type::Nested(Nested::Map { key_id, key, value_id, value: Box::new(value), value_required: false })
     }
-
-    fn id_max(&self) -> i32 {
-        match self {
-            Type::Primitive(_) => 0,
-            Type::Nested(Nested::Struct { fields }) => id_max(fields),
-            Type::Nested(Nested::List { element_id, element, .. }) => element.id_max().max(*element_id),
-        }
-    }
-}
-
-fn id_max(fields: &[Field]) -> i32 {
-    fields.iter().map(|field| field.kind.id_max().max(field.id)).max().unwrap_or(0)
 }
 
 /// A named field. The lake writes only optional fields.
@@ -114,7 +81,7 @@ impl Field {
     }
 }
 
-/// The columns of a table: the value's fields first. A schema only grows.
+/// The columns of a table: the value's fields first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename = "struct")]
 pub struct Schema {
@@ -152,19 +119,5 @@ impl Schema {
     /// Whether the table has the top-level column with this id.
     pub fn has(&self, id: i32) -> bool {
         self.fields.iter().any(|field| field.id == id)
-    }
-
-    /// Returns the highest field id that is used or reserved.
-    pub fn id_max(&self) -> i32 {
-        id_max(&self.fields).max(id::RESERVED_MAX)
-    }
-
-    /// Returns the number of columns for the value's fields.
-    pub fn value_columns(&self) -> usize {
-        self.fields.iter().filter(|field| field.is_from_value()).map(|field| field.kind.columns()).sum()
-    }
-
-    pub fn is_full(&self) -> bool {
-        self.value_columns() >= COLUMNS_MAX
     }
 }

@@ -1,12 +1,16 @@
 //! Parquet columns in memory: values with their definition and repetition levels.
 
+use std::borrow::Cow;
+
 use bytes::{Bytes, BytesMut};
+use columns::Cell;
+use parquet::basic::Type as Physical;
 use parquet::column::reader::ColumnReader;
 use parquet::column::writer::ColumnWriter;
-use parquet::data_type::ByteArray;
+use parquet::data_type::{ByteArray, FixedLenByteArray};
 use parquet::errors::{ParquetError, Result};
 
-use crate::iceberg::schema::{Nested, Primitive, Schema, Type};
+use crate::iceberg::schema::{Field, Nested, Primitive, Type};
 
 /// A row group ends after this many values and nulls. The limit bounds the memory for wide tables.
 pub const CELLS_MAX: usize = 16 << 20;
@@ -29,6 +33,11 @@ impl Levels {
         Levels { definition: self.definition + 1, ..self }
     }
 
+    /// Returns the levels of the keys of this map, which are never null. Its values have the levels of elements.
+    pub fn key(self) -> Levels {
+        Levels { definition: self.definition + 1, repetition: self.repetition + 1 }
+    }
+
     /// Returns the levels of the element of this list. The level in between means that the element is null.
     pub fn element(self) -> Levels {
         Levels { definition: self.definition + 2, repetition: self.repetition + 1 }
@@ -44,8 +53,14 @@ pub struct Leaf {
     pub structs: Vec<(i32, Levels)>,
 }
 
-/// Returns the primitive fields of a schema, in the order of Parquet's columns.
-pub fn leaves(schema: &Schema) -> Vec<Leaf> {
+impl Leaf {
+    pub fn top_level(id: i32, kind: Primitive) -> Leaf {
+        Leaf { id, kind, levels: Levels::default().field(), structs: Vec::new() }
+    }
+}
+
+/// Returns the primitive fields of top-level columns, in the order of Parquet's columns.
+pub fn leaves<'a>(fields: impl IntoIterator<Item = &'a Field>) -> Vec<Leaf> {
     fn visit(id: i32, kind: &Type, levels: Levels, structs: &[(i32, Levels)], found: &mut Vec<Leaf>) {
         match kind {
             Type::Primitive(kind) => found.push(Leaf { id, kind: *kind, levels, structs: structs.to_vec() }),
@@ -53,23 +68,52 @@ pub fn leaves(schema: &Schema) -> Vec<Leaf> {
                 let structs = [structs, &[(id, levels)]].concat();
                 fields.iter().for_each(|field| visit(field.id, &field.kind, levels.field(), &structs, found));
             }
+            Type::Nested(Nested::Map { key_id, key, value_id, value, .. }) => {
+                visit(*key_id, key, levels.key(), structs, found);
+                visit(*value_id, value, levels.element(), structs, found);
+            }
             Type::Nested(Nested::List { element_id, element, .. }) => {
                 visit(*element_id, element, levels.element(), structs, found);
             }
         }
     }
     let mut found = Vec::new();
-    schema.fields.iter().for_each(|field| visit(field.id, &field.kind, Levels::default().field(), &[], &mut found));
+    fields.into_iter().for_each(|field| visit(field.id, &field.kind, Levels::default().field(), &[], &mut found));
     found
 }
 
-/// A value of a column, in its physical type.
-pub enum Value {
-    Boolean(bool),
-    Int(i32),
-    Long(i64),
-    Double(f64),
-    Bytes(Bytes),
+/// Returns the physical type that Iceberg prescribes.
+pub fn physical(kind: Primitive) -> Physical {
+    match kind {
+        Primitive::Boolean => Physical::BOOLEAN,
+        Primitive::Int | Primitive::Date | Primitive::Decimal(..=9, _) => Physical::INT32,
+        Primitive::Long | Primitive::Timestamp | Primitive::Timestamptz | Primitive::Decimal(..=18, _) => {
+            Physical::INT64
+        }
+        Primitive::Decimal(..) => Physical::FIXED_LEN_BYTE_ARRAY,
+        Primitive::Double => Physical::DOUBLE,
+        Primitive::String | Primitive::Binary => Physical::BYTE_ARRAY,
+    }
+}
+
+/// Returns the length of each value, if the type is a decimal in a byte array.
+pub fn fixed_bytes(kind: Primitive) -> Option<usize> {
+    if let Primitive::Decimal(precision @ 19.., _) = kind {
+        Some(signed_bytes(10_i128.pow(precision.into())))
+    } else {
+        None
+    }
+}
+
+/// Returns the fewest bytes that hold an integer in two's complement.
+pub fn signed_bytes(value: i128) -> usize {
+    (128 - value.leading_zeros().max(value.leading_ones()) as usize) / 8 + 1
+}
+
+/// Reads an integer in two's complement, from its highest byte to its lowest.
+pub fn signed<'a>(mut bytes: impl Iterator<Item = &'a u8>) -> i128 {
+    let highest = bytes.next().map_or(0, |byte| byte.cast_signed().into());
+    bytes.fold(highest, |value, byte| value << 8 | i128::from(*byte))
 }
 
 /// The values and nulls of a leaf. Only the list for its physical type has values.
@@ -79,18 +123,28 @@ pub struct Column {
     /// Empty for a leaf outside of lists.
     repetitions: Vec<i16>,
     is_repeated: bool,
+    is_int: bool,
+    is_text: bool,
+    fixed_bytes: Option<usize>,
     booleans: Vec<bool>,
     ints: Vec<i32>,
     longs: Vec<i64>,
     doubles: Vec<f64>,
     bytes: Vec<ByteArray>,
+    decimals: Vec<FixedLenByteArray>,
     /// The free space for copies of short strings.
     block: BytesMut,
 }
 
 impl Column {
     pub fn new(leaf: &Leaf) -> Column {
-        Column { is_repeated: leaf.levels.repetition > 0, ..Column::default() }
+        Column {
+            is_repeated: leaf.levels.repetition > 0,
+            is_int: physical(leaf.kind) == Physical::INT32,
+            is_text: leaf.kind == Primitive::String,
+            fixed_bytes: fixed_bytes(leaf.kind),
+            ..Column::default()
+        }
     }
 
     /// Adds a null, or the levels of a value.
@@ -101,25 +155,63 @@ impl Column {
         }
     }
 
-    pub fn push(&mut self, value: Value, definition: i16, repetition: i16) {
+    /// Adds a value that fits the leaf's type. If there is a `source`, a borrowed text must be a part of it.
+    pub fn push(&mut self, cell: Cell, source: Option<&Bytes>, definition: i16, repetition: i16) {
         self.push_levels(definition, repetition);
-        match value {
-            Value::Boolean(value) => self.booleans.push(value),
-            Value::Int(value) => self.ints.push(value),
-            Value::Long(value) => self.longs.push(value),
-            Value::Double(value) => self.doubles.push(value),
-            Value::Bytes(value) if value.len() <= SHORT_BYTES_MAX => self.push_copy(&value),
-            Value::Bytes(value) => self.bytes.push(value.into()),
+        match (cell, source) {
+            (Cell::Boolean(value), _) => self.booleans.push(value),
+            (Cell::Integer(value), _) => self.push_integer(value),
+            (Cell::Double(value), _) => self.doubles.push(value),
+            (Cell::Text(text), _) if text.len() <= SHORT_BYTES_MAX => {
+                self.bytes.push(copy(&mut self.block, text.as_bytes()))
+            }
+            (Cell::Text(Cow::Borrowed(text)), Some(source)) => {
+                self.bytes.push(source.slice_ref(text.as_bytes()).into())
+            }
+            (Cell::Text(text), _) => self.bytes.push(text.into_owned().into_bytes().into()),
+            (Cell::Bytes(bytes), _) => self.bytes.push(bytes.into()),
         }
     }
 
-    /// The encoder reads a column at a time. Strings that stay in their records would each cause a cache miss.
-    fn push_copy(&mut self, value: &[u8]) {
-        if self.block.capacity() < value.len() {
-            self.block = BytesMut::with_capacity(BLOCK_BYTES);
+    fn push_integer(&mut self, value: i128) {
+        match self.fixed_bytes {
+            Some(length) => self.decimals.push(copy(&mut self.block, &value.to_be_bytes()[16 - length..]).into()),
+            None if self.is_int => self.ints.push(value as i32),
+            None => self.longs.push(value as i64),
         }
-        self.block.extend_from_slice(value);
-        self.bytes.push(self.block.split().freeze().into());
+    }
+
+    /// Adds bytes with this definition level, or a null.
+    pub fn push_bytes(&mut self, value: Option<Bytes>, definition: i16, repetition: i16) {
+        self.push_levels(definition - i16::from(value.is_none()), repetition);
+        self.bytes
+            .extend(value.map(|it| if it.len() <= SHORT_BYTES_MAX { copy(&mut self.block, &it) } else { it.into() }));
+    }
+
+    fn cell(&self, at: usize) -> Option<Cell<'_>> {
+        if let Some(bytes) = self.bytes.get(at).map(ByteArray::data) {
+            return Some(if self.is_text {
+                Cell::Text(str::from_utf8(bytes).ok()?.into())
+            } else {
+                Cell::Bytes(bytes.into())
+            });
+        }
+        let integer = self.longs.get(at).map(|it| i128::from(*it)).or(self.ints.get(at).map(|it| i128::from(*it)));
+        let integer = integer.or(self.decimals.get(at).map(|it| signed(it.data().iter()))).map(Cell::Integer);
+        integer.or(self.doubles.get(at).copied().map(Cell::Double)).or(self
+            .booleans
+            .get(at)
+            .copied()
+            .map(Cell::Boolean))
+    }
+
+    /// Returns the number of values and nulls.
+    pub fn cells(&self) -> usize {
+        self.definitions.len()
+    }
+
+    pub fn cursor(&self) -> Cursor<'_> {
+        Cursor { column: self, levels: 0, values: 0 }
     }
 
     /// Adds a null for each occurrence of a struct. `sibling` is another column of that struct.
@@ -140,6 +232,7 @@ impl Column {
         self.longs.append(&mut other.longs);
         self.doubles.append(&mut other.doubles);
         self.bytes.append(&mut other.bytes);
+        self.decimals.append(&mut other.decimals);
     }
 
     /// Fills an empty column with a column chunk of this many rows.
@@ -152,6 +245,9 @@ impl Column {
             ColumnReader::Int64ColumnReader(mut r) => r.read_records(rows, definitions, repetitions, &mut self.longs),
             ColumnReader::DoubleColumnReader(mut r) => {
                 r.read_records(rows, definitions, repetitions, &mut self.doubles)
+            }
+            ColumnReader::FixedLenByteArrayColumnReader(mut r) => {
+                r.read_records(rows, definitions, repetitions, &mut self.decimals)
             }
             ColumnReader::ByteArrayColumnReader(mut r) => {
                 r.read_records(rows, definitions, repetitions, &mut self.bytes)
@@ -168,9 +264,60 @@ impl Column {
             ColumnWriter::Int32ColumnWriter(writer) => writer.write_batch(&self.ints, definitions, repetitions),
             ColumnWriter::Int64ColumnWriter(writer) => writer.write_batch(&self.longs, definitions, repetitions),
             ColumnWriter::DoubleColumnWriter(writer) => writer.write_batch(&self.doubles, definitions, repetitions),
+            ColumnWriter::FixedLenByteArrayColumnWriter(writer) => {
+                writer.write_batch(&self.decimals, definitions, repetitions)
+            }
             ColumnWriter::ByteArrayColumnWriter(writer) => writer.write_batch(&self.bytes, definitions, repetitions),
             _ => Err(unused_type()),
         }
+    }
+}
+
+/// The encoder reads a column at a time. Strings that stay in their records would each cause a cache miss.
+fn copy(block: &mut BytesMut, value: &[u8]) -> ByteArray {
+    if block.capacity() < value.len() {
+        *block = BytesMut::with_capacity(BLOCK_BYTES);
+    }
+    block.extend_from_slice(value);
+    block.split().freeze().into()
+}
+
+/// Reads the values and nulls of a column in their order.
+pub struct Cursor<'a> {
+    column: &'a Column,
+    levels: usize,
+    values: usize,
+}
+
+impl<'a> Cursor<'a> {
+    /// Returns the next definition level, or `None` at the end.
+    pub fn definition(&self) -> Option<i16> {
+        self.column.definitions.get(self.levels).copied()
+    }
+
+    /// Returns the next repetition level, or 0 at the end.
+    pub fn repetition(&self) -> i16 {
+        self.column.repetitions.get(self.levels).copied().unwrap_or(0)
+    }
+
+    /// Passes a null.
+    pub fn skip(&mut self) {
+        self.levels += 1;
+    }
+
+    /// Passes a value. `None` at the end.
+    pub fn take(&mut self) -> Option<Cell<'a>> {
+        (self.levels, self.values) = (self.levels + 1, self.values + 1);
+        self.column.cell(self.values - 1)
+    }
+
+    /// Passes a value or a null of a top-level leaf.
+    pub fn take_optional(&mut self) -> Option<Cell<'a>> {
+        if self.definition()? > 0 {
+            return self.take();
+        }
+        self.skip();
+        None
     }
 }
 
@@ -191,7 +338,7 @@ impl RowGroup {
 
     /// Returns the number of values and nulls.
     pub fn cells(&self) -> usize {
-        self.columns.iter().map(|column| column.definitions.len()).sum()
+        self.columns.iter().map(Column::cells).sum()
     }
 
     pub fn append(&mut self, other: RowGroup) {
@@ -209,7 +356,7 @@ mod tests {
         let sizes = [0, 1, SHORT_BYTES_MAX, SHORT_BYTES_MAX + 1].into_iter().cycle();
         let strings = Vec::from_iter((0..=u8::MAX).zip(sizes).map(|(byte, size)| Bytes::from(vec![byte; size])));
         let mut column = Column::default();
-        strings.iter().for_each(|string| column.push(Value::Bytes(string.clone()), 1, 0));
+        strings.iter().for_each(|string| column.push_bytes(Some(string.clone()), 1, 0));
         assert!(column.bytes.iter().map(ByteArray::data).eq(strings.iter().map(|string| &string[..])));
     }
 }

@@ -12,12 +12,15 @@ use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::{ColumnChunkMetaData, KeyValue, RowGroupMetaData};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::file::reader::{FileReader, RowGroupReader, SerializedFileReader};
+use parquet::file::reader::{FileReader, SerializedFileReader};
 use parquet::file::statistics::Statistics;
-use parquet::file::writer::SerializedFileWriter;
-use parquet::schema::types::{Type as ParquetType, TypePtr};
+use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
+use parquet::schema::types::{ColumnDescPtr, Type as ParquetType, TypePtr};
 
-use super::column::{CELLS_MAX, Leaf, Levels, RowGroup, leaves};
+use super::Misfits;
+use super::column::{CELLS_MAX, Column, Leaf, RowGroup, fixed_bytes, leaves, physical, signed, signed_bytes};
+use super::evolution::Columns;
+use super::rewrite::Source;
 use crate::iceberg::manifest::{ColumnStatistics, DataFile};
 use crate::iceberg::schema::{Field, Nested, Primitive, Schema, Type};
 
@@ -53,18 +56,14 @@ impl FileWriter {
             .build();
         let root = ParquetType::group_type_builder("table").with_fields(parquet_fields(&schema.fields)?).build()?;
         let writer = SerializedFileWriter::new(Vec::new(), Arc::new(root), Arc::new(properties))?;
-        let leaves = leaves(schema);
+        let leaves = leaves(&schema.fields);
         Ok(FileWriter { writer, collected: RowGroup::new(&leaves), leaves, collected_bytes: 0, checksum: Crc::new() })
     }
 
     /// Adds a row group with the writer's schema.
     pub fn write(&mut self, group: &RowGroup) -> Result<()> {
         let mut writer = self.writer.next_row_group()?;
-        for column in &group.columns {
-            let mut chunk = writer.next_column()?.ok_or_else(|| ParquetError::General("too many columns".into()))?;
-            column.write(chunk.untyped())?;
-            chunk.close()?;
-        }
+        group.columns.iter().try_for_each(|column| encode(column, &mut writer))?;
         writer.close().map(drop)
     }
 
@@ -73,16 +72,21 @@ impl FileWriter {
         self.writer.bytes_written()
     }
 
-    /// Adds all rows of a file with the writer's schema or an older schema.
-    pub fn merge(&mut self, file: &Bytes) -> Result<()> {
+    /// Adds all rows of a file with the writer's schema or an older schema. Counts the misfits of the columns that it widens.
+    pub fn merge(&mut self, file: &Bytes, columns: &Columns, misfits: &mut Misfits) -> Result<()> {
         let reader = SerializedFileReader::new(file.clone())?;
         for (index, group) in reader.metadata().row_groups().iter().enumerate() {
-            let is_large = 2 * group.num_rows() >= GROUP_ROWS as i64 || 2 * group.total_byte_size() >= GROUP_BYTES;
-            if is_large && group.num_columns() == self.leaves.len() {
-                self.copy(file, group)?;
+            let source = Source::new(reader.get_row_group(index)?)?;
+            let mut widened = source.widen(columns, misfits)?;
+            if 2 * source.rows >= GROUP_ROWS || 2 * group.total_byte_size() >= GROUP_BYTES {
+                self.copy(file, &source, &widened)?;
                 continue;
             }
-            self.collected.append(decode(&*reader.get_row_group(index)?, &self.leaves)?);
+            let decode = |leaf: &Leaf| widened.remove(&leaf.id).map_or_else(|| source.read(leaf, &self.leaves), Ok);
+            self.collected.append(RowGroup {
+                columns: self.leaves.iter().map(decode).collect::<Result<_>>()?,
+                rows: source.rows,
+            });
             self.collected_bytes += group.total_byte_size();
             if self.collected.rows >= GROUP_ROWS
                 || self.collected_bytes >= GROUP_BYTES
@@ -94,18 +98,16 @@ impl FileWriter {
         Ok(())
     }
 
-    fn copy(&mut self, file: &Bytes, group: &RowGroupMetaData) -> Result<()> {
+    /// Adds a row group without decoding its unchanged columns. Only a field id shows whether a column is the same.
+    fn copy(&mut self, file: &Bytes, source: &Source, widened: &HashMap<i32, Column>) -> Result<()> {
+        let descriptors = self.writer.schema_descr().columns().to_vec();
         let mut writer = self.writer.next_row_group()?;
-        for chunk in group.columns() {
-            let encoded = ColumnCloseResult {
-                bytes_written: chunk.compressed_size().try_into()?,
-                rows_written: group.num_rows().try_into()?,
-                metadata: chunk.clone(),
-                bloom_filter: None,
-                column_index: None,
-                offset_index: None,
-            };
-            writer.append_column(file, encoded)?;
+        for (leaf, descriptor) in self.leaves.iter().zip(descriptors) {
+            match (widened.get(&leaf.id), source.chunks.get(&leaf.id)) {
+                (Some(column), _) => encode(column, &mut writer)?,
+                (None, Some(chunk)) => writer.append_column(file, renamed(source, *chunk, descriptor)?)?,
+                (None, None) => encode(&source.read(leaf, &self.leaves)?, &mut writer)?,
+            }
         }
         writer.close().map(drop)
     }
@@ -139,8 +141,7 @@ impl FileWriter {
         self.writer.append_key_value_metadata(KeyValue::new("yeoul.checksum".to_owned(), placeholder));
         let metadata = self.writer.finish()?;
         let groups = metadata.row_groups();
-        // Engines do not use the statistics of fields in lists.
-        let columns = self.leaves.iter().enumerate().filter(|(_, leaf)| leaf.levels.repetition == 0);
+        let columns = self.leaves.iter().enumerate();
         let file = DataFile {
             path,
             rows: groups.iter().map(RowGroupMetaData::num_rows).sum(),
@@ -167,57 +168,80 @@ fn checksum(mut crc: Crc, end: &[u8]) -> Option<(Range<usize>, String)> {
     Some((start..start + CHECKSUM_DIGITS, format!("{:08x}", crc.sum())))
 }
 
-/// Reads a row group. Fields that the file lacks are null.
-fn decode(reader: &dyn RowGroupReader, leaves: &[Leaf]) -> Result<RowGroup> {
-    let mut group = RowGroup { rows: reader.metadata().num_rows().try_into()?, ..RowGroup::new(leaves) };
-    let infos = reader.metadata().columns().iter().map(|chunk| chunk.column_descr().self_type().get_basic_info());
-    let stored: HashMap<i32, usize> =
-        infos.zip(0..).filter(|(info, _)| info.has_id()).map(|(info, at)| (info.id(), at)).collect();
-    let (present, absent): (Vec<usize>, Vec<usize>) =
-        (0..leaves.len()).partition(|at| stored.contains_key(&leaves[*at].id));
-    for &at in &present {
-        group.columns[at].read(reader.get_column_reader(stored[&leaves[at].id])?, group.rows)?;
-    }
-    for at in absent {
-        // The nearest stored relative shows where the structs around the new field are null, and how long the lists are.
-        let shared =
-            |other: usize| leaves[at].structs.iter().zip(&leaves[other].structs).take_while(|(a, b)| a == b).count();
-        let sibling = present.iter().copied().max_by_key(|other| shared(*other));
-        let sibling = sibling.ok_or_else(|| ParquetError::General("a file has no column of the table".into()))?;
-        let parent = leaves[at].structs[..shared(sibling)].last().map_or(Levels::default(), |(_, levels)| *levels);
-        let [column, sibling] = group.columns.get_disjoint_mut([at, sibling]).expect("only the sibling is stored");
-        column.push_nulls_like(sibling, parent);
-    }
-    Ok(group)
+fn encode(column: &Column, writer: &mut SerializedRowGroupWriter<Vec<u8>>) -> Result<()> {
+    let mut chunk = writer.next_column()?.ok_or_else(|| ParquetError::General("too many columns".into()))?;
+    column.write(chunk.untyped())?;
+    chunk.close()
 }
 
-/// Combines the statistics of a column's chunks. Parquet and Iceberg encode bounds in the same way.
+/// Describes an encoded column chunk with the current name of its column.
+fn renamed(source: &Source, chunk: usize, descriptor: ColumnDescPtr) -> Result<ColumnCloseResult> {
+    let chunk = source.reader.metadata().column(chunk);
+    let builder = ColumnChunkMetaData::builder(descriptor)
+        .set_compression_codec(chunk.compression_codec())
+        .set_encodings_mask(*chunk.encodings_mask())
+        .set_total_compressed_size(chunk.compressed_size())
+        .set_total_uncompressed_size(chunk.uncompressed_size())
+        .set_num_values(chunk.num_values())
+        .set_data_page_offset(chunk.data_page_offset())
+        .set_dictionary_page_offset(chunk.dictionary_page_offset());
+    Ok(ColumnCloseResult {
+        bytes_written: chunk.compressed_size().try_into()?,
+        rows_written: source.rows.try_into()?,
+        metadata: if let Some(known) = chunk.statistics() { builder.set_statistics(known.clone()) } else { builder }
+            .build()?,
+        bloom_filter: None,
+        column_index: None,
+        offset_index: None,
+    })
+}
+
+/// Combines the statistics of a column's chunks.
 fn statistics<'a>(leaf: &Leaf, chunks: impl Iterator<Item = &'a ColumnChunkMetaData> + Clone) -> ColumnStatistics {
+    let bytes = chunks.clone().map(ColumnChunkMetaData::compressed_size).sum();
+    // Engines do not use the statistics of fields in lists. The size shows that the file has the field.
+    if leaf.levels.repetition > 0 {
+        return ColumnStatistics { id: leaf.id, bytes, ..ColumnStatistics::default() };
+    }
     let nulls = |chunk: &ColumnChunkMetaData| i64::try_from(chunk.statistics()?.null_count_opt()?).ok();
     let bound = |side: fn(&Statistics) -> Option<&[u8]>, wanted: Ordering| {
         let with_values = chunks.clone().filter(|chunk| nulls(chunk) != Some(chunk.num_values()));
         let bounds: Vec<&[u8]> = with_values.map(|chunk| side(chunk.statistics()?)).collect::<Option<_>>()?;
         let extreme = bounds.into_iter().reduce(|a, b| if compare(leaf.kind, b, a) == wanted { b } else { a })?;
-        (extreme.len() <= 2 * BOUND_BYTES_MAX).then(|| extreme.to_vec())
+        (extreme.len() <= 2 * BOUND_BYTES_MAX).then(|| iceberg_bound(leaf.kind, extreme))
     };
     ColumnStatistics {
         id: leaf.id,
-        bytes: chunks.clone().map(ColumnChunkMetaData::compressed_size).sum(),
+        bytes,
         nulls: chunks.clone().map(nulls).sum(),
         lower: bound(Statistics::min_bytes_opt, Ordering::Less),
         upper: bound(Statistics::max_bytes_opt, Ordering::Greater),
     }
 }
 
-fn compare(kind: Primitive, a: &[u8], b: &[u8]) -> Ordering {
-    fn array<const N: usize>(bytes: &[u8]) -> [u8; N] {
-        bytes.try_into().unwrap_or([0; N])
+/// Reads a bound of Parquet, if its type is stored as an integer.
+fn integer(kind: Primitive, bound: &[u8]) -> Option<i128> {
+    match physical(kind) {
+        Physical::INT32 | Physical::INT64 => Some(signed(bound.iter().rev())),
+        Physical::FIXED_LEN_BYTE_ARRAY => Some(signed(bound.iter())),
+        _ => None,
     }
-    match parquet_primitive(kind).0 {
-        Physical::INT32 => i32::from_le_bytes(array(a)).cmp(&i32::from_le_bytes(array(b))),
-        Physical::INT64 => i64::from_le_bytes(array(a)).cmp(&i64::from_le_bytes(array(b))),
-        Physical::DOUBLE => f64::from_le_bytes(array(a)).total_cmp(&f64::from_le_bytes(array(b))),
-        _ => a.cmp(b),
+}
+
+/// Iceberg encodes bounds as Parquet does, except that each decimal is big-endian with the fewest bytes.
+fn iceberg_bound(kind: Primitive, bound: &[u8]) -> Vec<u8> {
+    match (kind, integer(kind, bound)) {
+        (Primitive::Decimal(..), Some(value)) => value.to_be_bytes()[16 - signed_bytes(value)..].to_vec(),
+        _ => bound.to_vec(),
+    }
+}
+
+fn compare(kind: Primitive, a: &[u8], b: &[u8]) -> Ordering {
+    let double = |bytes: &[u8]| f64::from_le_bytes(bytes.try_into().unwrap_or_default());
+    if kind == Primitive::Double {
+        double(a).total_cmp(&double(b))
+    } else {
+        (integer(kind, a), a).cmp(&(integer(kind, b), b))
     }
 }
 
@@ -227,32 +251,40 @@ fn parquet_fields(fields: &[Field]) -> Result<Vec<TypePtr>> {
 
 fn parquet_field(id: i32, name: &str, kind: &Type) -> Result<TypePtr> {
     let group = ParquetType::group_type_builder(name).with_repetition(Repetition::OPTIONAL).with_id(Some(id));
-    let field = match kind {
-        Type::Primitive(kind) => {
-            let (physical, logical) = parquet_primitive(*kind);
-            let field = ParquetType::primitive_type_builder(name, physical).with_logical_type(logical);
-            field.with_repetition(Repetition::OPTIONAL).with_id(Some(id)).build()
-        }
-        Type::Nested(Nested::Struct { fields }) => group.with_fields(parquet_fields(fields)?).build(),
+    let repeated = |name, fields| {
+        let inner = ParquetType::group_type_builder(name).with_repetition(Repetition::REPEATED).with_fields(fields);
+        inner.build().map(|inner| vec![Arc::new(inner)])
+    };
+    let (logical, fields) = match kind {
+        Type::Primitive(kind) => return parquet_leaf(id, name, *kind, Repetition::OPTIONAL),
+        Type::Nested(Nested::Struct { fields }) => (None, parquet_fields(fields)?),
         Type::Nested(Nested::List { element_id, element, .. }) => {
-            let repeated = ParquetType::group_type_builder("list").with_repetition(Repetition::REPEATED);
-            let repeated = repeated.with_fields(vec![parquet_field(*element_id, "element", element)?]).build()?;
-            group.with_logical_type(Some(LogicalType::List)).with_fields(vec![Arc::new(repeated)]).build()
+            (Some(LogicalType::List), repeated("list", vec![parquet_field(*element_id, "element", element)?])?)
+        }
+        Type::Nested(Nested::Map { key_id, value_id, value, .. }) => {
+            let key = parquet_leaf(*key_id, "key", Primitive::String, Repetition::REQUIRED)?;
+            (Some(LogicalType::Map), repeated("key_value", vec![key, parquet_field(*value_id, "value", value)?])?)
         }
     };
-    field.map(Arc::new)
+    group.with_logical_type(logical).with_fields(fields).build().map(Arc::new)
 }
 
-fn parquet_primitive(kind: Primitive) -> (Physical, Option<LogicalType>) {
-    match kind {
-        Primitive::Boolean => (Physical::BOOLEAN, None),
-        Primitive::Int => (Physical::INT32, None),
-        Primitive::Long => (Physical::INT64, None),
-        Primitive::Double => (Physical::DOUBLE, None),
-        Primitive::Date => (Physical::INT32, Some(LogicalType::Date)),
-        Primitive::Timestamp => (Physical::INT64, Some(LogicalType::timestamp(false, TimeUnit::MICROS))),
-        Primitive::Timestamptz => (Physical::INT64, Some(LogicalType::timestamp(true, TimeUnit::MICROS))),
-        Primitive::String => (Physical::BYTE_ARRAY, Some(LogicalType::String)),
-        Primitive::Binary => (Physical::BYTE_ARRAY, None),
-    }
+fn parquet_leaf(id: i32, name: &str, kind: Primitive, repetition: Repetition) -> Result<TypePtr> {
+    let mut leaf =
+        ParquetType::primitive_type_builder(name, physical(kind)).with_repetition(repetition).with_id(Some(id));
+    let logical = match kind {
+        Primitive::Date => Some(LogicalType::Date),
+        Primitive::Timestamp => Some(LogicalType::timestamp(false, TimeUnit::MICROS)),
+        Primitive::Timestamptz => Some(LogicalType::timestamp(true, TimeUnit::MICROS)),
+        Primitive::String => Some(LogicalType::String),
+        Primitive::Decimal(precision, scale) => {
+            leaf = leaf.with_precision(precision.into()).with_scale(scale.into());
+            Some(LogicalType::decimal(scale.into(), precision.into()))
+        }
+        _ => None,
+    };
+    leaf.with_logical_type(logical)
+        .with_length(fixed_bytes(kind).map_or(-1, |bytes| bytes as i32))
+        .build()
+        .map(Arc::new)
 }

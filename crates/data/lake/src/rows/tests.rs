@@ -1,9 +1,11 @@
+mod shuffled;
+
+use columns::property;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 
 use super::file::{FileWriter, is_intact};
 use super::*;
 use crate::iceberg::manifest::DataFile;
-use crate::iceberg::schema::{COLUMNS_MAX, id};
 
 /// A table in memory.
 struct Files {
@@ -11,8 +13,7 @@ struct Files {
     settings: Settings,
     files: Vec<Bytes>,
     errors: Vec<&'static str>,
-    /// The misfits of the last batch.
-    misfits: Misfits,
+    columns: Columns,
 }
 
 impl Files {
@@ -22,32 +23,59 @@ impl Files {
             settings: Settings::default(),
             files: vec![],
             errors: vec![],
-            misfits: Misfits::new(),
+            columns: Columns { last_id: id::RESERVED_MAX, in_rest: Some([].into()), ..Columns::default() },
         };
         settings.iter().for_each(|(key, value)| table.settings.set(key, value).unwrap());
         table
     }
 
     fn add(mut self, values: &[&str]) -> Files {
-        let row = |value: &&str| {
+        let row = |(value, offset): (&&str, i64)| {
             let value = Some(Bytes::from(value.to_string())).filter(|value| !value.is_empty());
-            let record = Record { offset: 0, timestamp: -1, key: None, value, headers: Vec::new() };
+            let record = Record { offset, timestamp: -1, key: None, value, headers: Vec::new() };
             Row { partition: 0, epoch: 0, record, error: None }
         };
-        let mut rows = Vec::from_iter(values.iter().map(row));
-        let converted = convert(&self.schema, &self.settings, !self.errors.is_empty(), &mut rows);
+        let mut rows = Vec::from_iter(values.iter().zip(0..).map(row));
+        let converted = convert(&self.schema, &mut self.columns, &self.settings, !self.errors.is_empty(), &mut rows);
         assert_eq!(converted.consumed, rows.len());
         let mut file = FileWriter::new(&converted.schema).unwrap();
         file.write(&converted.group).unwrap();
         self.files.push(file.finish(String::new()).unwrap().0);
         self.errors.extend(rows.iter().filter_map(|row| row.error));
-        Files { schema: converted.schema, misfits: converted.misfits, ..self }
+        Files { schema: converted.schema, ..self }
     }
 
-    fn merged(&self) -> (Bytes, DataFile) {
-        let mut merged = FileWriter::new(&self.schema).unwrap();
-        self.files.iter().for_each(|file| merged.merge(file).unwrap());
-        merged.finish(String::new()).unwrap()
+    fn declare(mut self, declarations: &str) -> Files {
+        self.settings.set("yeoul.table.columns", declarations).unwrap();
+        self.columns.declare(declarations);
+        Files { schema: self.columns.schema(&self.schema), ..self }
+    }
+
+    fn merged(&self) -> (Bytes, DataFile, Misfits) {
+        let (mut merged, mut misfits) = (FileWriter::new(&self.schema).unwrap(), Misfits::new());
+        self.files.iter().for_each(|file| merged.merge(file, &self.columns, &mut misfits).unwrap());
+        merged.finish(String::new()).map(|(bytes, file)| (bytes, file, misfits)).unwrap()
+    }
+
+    /// Restarts, rewrites all files, and publishes the hidden columns. Afterwards, a single file has the final names.
+    fn rewrite(mut self) -> Files {
+        self.columns = Columns::load(&self.properties()).unwrap();
+        let (bytes, file, misfits) = self.merged();
+        self.columns.count(misfits);
+        self.columns.publish(&[&file]);
+        assert_eq!((self.columns.hidden().count(), self.columns.retired.len()), (0, 0));
+        let table = Files { schema: self.columns.schema(&self.schema), files: vec![bytes], ..self };
+        Files { files: vec![table.merged().0], ..table }
+    }
+
+    fn properties(&self) -> BTreeMap<String, String> {
+        let mut properties = BTreeMap::new();
+        self.columns.save(&[], &mut properties);
+        properties
+    }
+
+    fn property(&self, key: &str) -> Option<String> {
+        self.properties().remove(key)
     }
 
     /// Returns the fields of the value, `_value` and `_rest` of each row, without top-level nulls.
@@ -67,19 +95,53 @@ impl Files {
 }
 
 #[test]
-fn the_first_batch_decides_the_types_and_other_values_go_to_rest() {
-    let table =
-        Files::new(&[]).add(&[r#"{"n":1,"x":1,"s":"a\nb"}"#, r#"{"x":2.5,"n":2,"b":true}"#, r#"{"n":"three"}"#, ""]);
-    let table = table.add(&[r#"{"n":4.0,"x":9007199254740993}"#, r#"{"n":4.5,"s":null,"new":null,"none":[]}"#]);
-    let expected = [
-        "n=1 x=1.0 s=\"a\nb\"",
-        "n=2 x=2.5 b=true",
-        r#"_rest="{"n":"three"}""#,
-        "",
-        r#"n=4 _rest="{"x":9007199254740993}""#,
-        r#"_rest="{"n":4.5,"none":[]}""#,
-    ];
-    assert_eq!(table.rows(), expected);
+fn a_wider_value_hides_only_its_column_until_the_rewrite() {
+    let table = Files::new(&[]).add(&[r#"{"n":1,"s":"a","l":[]}"#]).add(&["", r#"{"n":0.5,"new":true}"#]);
+    assert_eq!(Vec::from_iter(table.schema.fields[..3].iter().map(|it| &it.name)), ["_widening_23", "s", "new"]);
+    assert!(table.columns.warnings[0].contains("`n` becomes double, because of the record at offset 1 of partition 0"));
+    assert_eq!(table.add(&[r#"{"l":[2]}"#]).rewrite().rows(), [r#"n=1.0 s="a" l=[]"#, "", "n=0.5 new=true", "l=[2]"]);
+}
+
+#[test]
+fn a_large_row_group_that_widens_again_during_its_rewrite_is_rewritten_again() {
+    let mut values = vec![""; 64 << 10];
+    values[0] = r#"{"n":[1],"e":7}"#;
+    let table = Files::new(&[]).add(&values).add(&[r#"{"n":[0.5]}"#]);
+    let (bytes, late, _) = table.merged();
+    let mut table = Files { files: vec![bytes], ..table }.add(&[r#"{"n":["x"],"E":8}"#]);
+    assert!(table.columns.needs_rewrite()(&late) && table.columns.publish(&[&late]).is_empty());
+    let rows = Vec::from_iter(table.rewrite().rows().into_iter().filter(|row| !row.is_empty()));
+    assert_eq!(rows, [r#"n=[{text: "1"}] e_c2ec=7"#, r#"n=[{text: "0.5"}]"#, r#"n=[{text: "x"}] E_308b=8"#]);
+}
+
+#[test]
+fn a_changed_unit_applies_to_the_original_numbers() {
+    let table = Files::new(&[]).declare("t:timestamptz(ms)").add(&[r#"{"t":5}"#, r#"{"t":"1970-01-01T00:00:07Z"}"#]);
+    let column = table.declare("t:timestamptz(s)").rewrite().merged().1.columns.remove(0);
+    assert_eq!([column.lower, column.upper], [5_000_000_i64, 7_000_000].map(|it| Some(it.to_le_bytes().into())));
+}
+
+#[test]
+fn decimal_bounds_are_signed_and_big_endian_across_row_groups() {
+    for precision in [9, 18, 19, 38] {
+        let table = Files::new(&[]).declare(&format!("p:decimal({precision},2)"));
+        let Files { schema, mut columns, settings, .. } = table;
+        let mut file = FileWriter::new(&schema).unwrap();
+        for value in [r#"{"p":0.01}"#, r#"{"p":-2.57}"#, r#"{"p":1.28}"#, r#"{"p":-0.01}"#] {
+            let record = Record { offset: 0, timestamp: -1, key: None, value: Some(value.into()), headers: Vec::new() };
+            let mut rows = [Row { partition: 0, epoch: 0, record, error: None }];
+            file.write(&convert(&schema, &mut columns, &settings, false, &mut rows).group).unwrap();
+        }
+        let column = file.finish(String::new()).unwrap().1.columns.remove(0);
+        assert_eq!([column.lower, column.upper], [Some(vec![0xfe, 0xff]), Some(vec![0, 0x80])]);
+    }
+}
+
+#[test]
+fn a_string_with_deep_json_does_not_block_a_rewrite() {
+    let deep = "[".repeat(128) + &"]".repeat(128);
+    let table = Files::new(&[]).add(&[r#"{"a":1}"#, &format!(r#"{{"a":"{deep}"}}"#)]);
+    assert_eq!(table.declare("a:string").rewrite().rows()[1], format!(r#"a="{deep}""#));
 }
 
 #[test]
@@ -96,17 +158,17 @@ fn a_merge_fills_new_nested_fields_of_old_rows_with_nulls() {
 }
 
 #[test]
-fn names_that_engines_would_confuse_go_to_rest() {
-    let table = Files::new(&[]).add(&[r#"{"a":{"b":1},"A":2,"a.b":3,"_offset":4,"_file":5,"":6,"c":7,"c":8}"#]);
-    assert_eq!(table.rows(), [r#"a={b: 1} c=7 _rest="{"A":2,"a.b":3,"_offset":4,"_file":5,"":6,"c":8}""#]);
+fn the_last_value_of_a_repeated_name_counts() {
+    assert_eq!(Files::new(&[]).add(&[r#"{"c":7,"s":{"a":1,"a":2},"c":8}"#]).rows(), ["c=8 s={a: 2}"]);
 }
 
 #[test]
-fn fields_beyond_the_limit_go_to_rest() {
-    let members = Vec::from_iter((0..=COLUMNS_MAX).map(|number| format!("\"f{number}\":{number}")));
+fn fields_beyond_the_limit_go_to_rest_with_a_warning_until_they_are_declared() {
+    let members = Vec::from_iter((0..=500).map(|number| format!("\"f{number}\":{number}")));
     let table = Files::new(&[]).add(&[&format!("{{{}}}", members.join(","))]);
-    assert_eq!(table.schema.value_columns(), COLUMNS_MAX);
+    assert_eq!(table.columns.warnings, [columns::OMITTED_FIELDS]);
     assert!(table.rows()[0].ends_with(r#"f499=499 _rest="{"f500":500}""#));
+    assert!(table.declare("f500:long").rewrite().rows()[0].ends_with("f499=499 f500=500"));
 }
 
 #[test]
@@ -124,9 +186,9 @@ fn values_that_are_not_json_are_errors_only_in_a_topic_with_json() {
 
 #[test]
 fn declared_columns_have_their_types_and_exact_bounds() {
-    let table = Files::new(&[("yeoul.table.columns", "p:double,at:timestamptz,on:date")]);
+    let table = Files::new(&[("yeoul.table.columns", "p:double,at:timestamptz(ms),on:date")]);
     let table = table.add(&[r#"{"p":-3,"at":"1970-01-01T09:00:01+09:00","on":"1969-12-31"}"#]);
-    let (_, file) = table.add(&[r#"{"p":2,"at":2000,"on":"soon"}"#]).merged();
+    let (_, file, _) = table.add(&[r#"{"p":2,"at":2000,"on":"soon"}"#]).merged();
     let bounds = |at: usize| (file.columns[at].lower.clone().unwrap(), file.columns[at].upper.clone().unwrap());
     assert_eq!(bounds(0), ((-3_f64).to_le_bytes().into(), 2_f64.to_le_bytes().into()));
     assert_eq!(bounds(1), (1_000_000_i64.to_le_bytes().into(), 2_000_000_i64.to_le_bytes().into()));
@@ -137,7 +199,7 @@ fn declared_columns_have_their_types_and_exact_bounds() {
 #[test]
 fn a_merge_copies_large_row_groups() {
     let table = Files::new(&[]).add(&[r#"{"a":1}"#]).add(&vec![""; 64 << 10]).add(&[r#"{"a":2}"#]);
-    let (bytes, file) = table.merged();
+    let (bytes, file, _) = table.merged();
     let reader = SerializedFileReader::new(bytes.clone()).unwrap();
     assert_eq!(Vec::from_iter(reader.metadata().row_groups().iter().map(|group| group.num_rows())), [64 << 10, 2]);
     assert!(reader.get_row_iter(None).unwrap().next().unwrap().is_ok());
@@ -145,24 +207,20 @@ fn a_merge_copies_large_row_groups() {
 }
 
 #[test]
-fn the_metadata_columns_of_pyarrow_are_reserved() {
-    assert_eq!(Files::new(&[]).add(&[r#"{"__filename":1}"#]).rows(), [r#"_rest="{"__filename":1}""#]);
-}
-
-#[test]
-fn misfits_are_counted_for_each_column() {
-    let table = Files::new(&[]).add(&[r#"{"n":1,"l":[{"p":1}],"s":{"a":1}}"#]);
-    let table = table.add(&[r#"{"n":1.5,"l":[{"p":1.5},{"p":"x"},{"p":null}]}"#, r#"{"n":2.0,"s":1,"new":1}"#]);
-    assert_eq!(serde_json::json!(table.misfits), serde_json::json!({"n": 1, "l.element.p": 2, "s": 1}));
+fn misfits_are_counted_for_each_column_and_again_after_a_new_declaration() {
+    let table = Files::new(&[]).add(&[r#"{"n":1.5,"l":[{"p":1.5},{"p":"x"},{"p":null}],"e":{}}"#]);
+    let table = table.declare("n:long,l.p:long").add(&[r#"{"n":2.5}"#, r#"{"n":2.0}"#]).rewrite();
+    assert_eq!(table.property(property::MISFITS).unwrap(), r#"{"l.element.p":2,"n":2}"#);
+    let table = table.declare("n:double,l.p:double").rewrite();
+    assert_eq!(table.property(property::MISFITS).unwrap(), r#"{"l.element.p":1}"#);
+    assert_eq!(table.rows()[1..], ["n=2.5", "n=2.0"]);
 }
 
 #[test]
 fn declarations_with_dots_apply_to_nested_fields_and_to_names_with_dots() {
-    let mut table = Files::new(&[("yeoul.table.columns", "s.Age:double,l.p:double,m.element:double,x.y:double")])
+    let table = Files::new(&[("yeoul.table.columns", "s.Age:double,l.p:double,m.element:double,x.y:double")])
         .add(&[r#"{"s":{"Age":1,"n":2},"l":[{"p":3}],"m":[4],"x.y":5}"#]);
     assert_eq!(table.rows(), ["s={Age: 1.0, n: 2} l=[{p: 3.0}] m=[4.0] x.y=5.0"]);
-    table.settings.set("yeoul.table.columns", "s.n:double,l.p:double,later:long").unwrap();
-    assert_eq!(inference::conflicts(&table.schema, &table.settings), ["s.n"]);
 }
 
 #[test]
@@ -186,7 +244,7 @@ fn timestamps_have_the_usual_forms_of_iso_8601() {
 fn the_checksum_covers_each_byte_of_a_file_that_is_written_in_parts() {
     let table = Files::new(&[]).add(&[r#"{"crc32=00000000":"crc32=00000000"}"#]).add(&vec![""; 64 << 10]);
     let mut writer = FileWriter::new(&table.schema).unwrap();
-    table.files.iter().for_each(|file| writer.merge(file).unwrap());
+    table.files.iter().for_each(|file| writer.merge(file, &table.columns, &mut Misfits::new()).unwrap());
     let start = writer.take_bytes();
     let mut file = [start, writer.finish(String::new()).unwrap().0].concat();
     assert!(is_intact(&file) && table.files.iter().all(|file| is_intact(file)));

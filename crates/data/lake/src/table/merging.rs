@@ -29,21 +29,27 @@ pub fn is_final(file: &DataFile) -> bool {
 }
 
 /// Returns at most one merge for each class. It takes the oldest files, so that files keep narrow ranges of time.
-pub fn plan<'a>(files: impl Iterator<Item = &'a Arc<DataFile>>) -> Vec<Merge> {
-    let mut classes: [Vec<&Arc<DataFile>>; CLASS_ENDS.len()] = Default::default();
-    for file in files.filter(|file| !is_final(file)) {
-        classes[CLASS_ENDS.partition_point(|end| *end <= file.bytes)].push(file);
+/// In a class with files that need a rewrite, it takes only these, even a single or a final file.
+pub fn plan<'a>(
+    files: impl Iterator<Item = &'a Arc<DataFile>>,
+    needs_rewrite: impl Fn(&DataFile) -> bool,
+) -> Vec<Merge> {
+    let mut classes: [[Vec<&Arc<DataFile>>; 2]; CLASS_ENDS.len() + 1] = Default::default();
+    for file in files {
+        let [outdated, current] = &mut classes[CLASS_ENDS.partition_point(|end| *end <= file.bytes)];
+        if needs_rewrite(file) { outdated.push(file) } else { current.extend((!is_final(file)).then_some(file)) }
     }
-    classes.iter().enumerate().filter_map(|(class, files)| Some(Merge { class, inputs: inputs(files)? })).collect()
+    let chosen = classes.iter().map(|[outdated, current]| inputs(outdated, 1).or_else(|| inputs(current, FILES_MAX)));
+    chosen.enumerate().filter_map(|(class, inputs)| Some(Merge { class, inputs: inputs? })).collect()
 }
 
-fn inputs(class: &[&Arc<DataFile>]) -> Option<Vec<Arc<DataFile>>> {
+fn inputs(class: &[&Arc<DataFile>], count_min: usize) -> Option<Vec<Arc<DataFile>>> {
     let mut bytes = 0;
     let fits = |file: &&&Arc<DataFile>| {
         bytes += file.bytes;
         bytes <= MERGE_BYTES_MAX
     };
-    let count = class.iter().take(FILES_MAX).take_while(fits).count();
-    let is_full = count == FILES_MAX || count < class.len();
+    let count = class.iter().take(FILES_MAX).take_while(fits).count().max(1).min(class.len());
+    let is_full = count >= count_min || count < class.len();
     is_full.then(|| class[..count].iter().map(|file| Arc::clone(file)).collect())
 }

@@ -3,7 +3,6 @@ use std::collections::HashSet;
 use super::expiry::GRACE_MS;
 use super::*;
 use crate::iceberg::manifest::ColumnStatistics;
-use crate::iceberg::schema::id;
 
 const START_MS: i64 = 1_800_000_000_000;
 const MIB: i64 = 1 << 20;
@@ -28,7 +27,7 @@ impl Simulation {
     /// Commits one row a second after the last commit. Returns the files that are deleted afterwards.
     fn commit(&mut self, bytes: i64) -> Vec<String> {
         self.now_ms += 1000;
-        for merge in merging::plan(self.table.files()) {
+        for merge in merging::plan(self.table.files(), |_| false) {
             let (rows, bytes) = merge.inputs.iter().fold((0, 0), |sum, file| (sum.0 + file.rows, sum.1 + file.bytes));
             assert!(merge.inputs.len() > 1 && bytes <= 512 * MIB);
             self.merged_bytes += bytes;
@@ -138,4 +137,11 @@ fn the_snapshots_form_an_unbroken_chain() {
         assert!(snapshots.windows(2).all(|pair| pair[1].parent_snapshot_id == Some(pair[0].snapshot_id)));
     }
     assert!(table.table.metadata.snapshots.len() > 100);
+}
+
+#[test]
+fn a_rewrite_takes_single_files_of_any_size() {
+    let files = [1, 2 * MIB, 600 * MIB, 300 * MIB].map(|bytes| Arc::new(DataFile { bytes, ..DataFile::default() }));
+    let planned = merging::plan(files.iter(), |file| file.bytes != 2 * MIB).into_iter().flat_map(|merge| merge.inputs);
+    assert_eq!(Vec::from_iter(planned.map(|file| file.bytes)), [1, 600 * MIB]);
 }

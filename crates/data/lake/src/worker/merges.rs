@@ -11,6 +11,8 @@ use tracing::warn;
 use super::Shared;
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
+use crate::rows::Misfits;
+use crate::rows::evolution::Columns;
 use crate::table::Table;
 use crate::table::merging::{self, Merge};
 use crate::writer;
@@ -19,8 +21,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// A large merge adds this to the niceness of the process.
 const LARGE_MERGE_NICENESS: i32 = 5;
 
-/// The inputs of a merge and the file that replaces them.
-pub type Merged = (Vec<Arc<DataFile>>, DataFile);
+/// The inputs of a merge, the file that replaces them, and the misfits of the columns that it widened.
+pub type Merged = (Vec<Arc<DataFile>>, DataFile, Misfits);
 
 /// The merges of a table, by size class.
 #[derive(Default)]
@@ -33,11 +35,13 @@ pub struct Merges {
 
 impl Merges {
     /// Starts the merges that are due.
-    pub fn start(&mut self, table: &mut Table, shared: &Arc<Shared>) -> Result<()> {
+    pub fn start(&mut self, table: &mut Table, columns: &Columns, shared: &Arc<Shared>) -> Result<()> {
         self.failed.retain(|_, since| since.elapsed() < RETRY_AFTER);
-        for merge in merging::plan(table.files().filter(|file| !self.damaged.contains(&file.path))) {
+        for merge in
+            merging::plan(table.files().filter(|file| !self.damaged.contains(&file.path)), columns.needs_rewrite())
+        {
             if !self.running.contains_key(&merge.class) && !self.failed.contains_key(&merge.class) {
-                self.running.insert(merge.class, spawn(merge, table, shared.clone())?);
+                self.running.insert(merge.class, spawn(merge, table, columns, shared.clone())?);
             }
         }
         Ok(())
@@ -61,7 +65,7 @@ impl Merges {
                     self.damaged.insert(path.clone());
                 }
                 Err(error) => {
-                    warn!("cannot merge small files, and will try again in a minute: {error}");
+                    warn!("cannot merge or rewrite files, and will try again in a minute: {error}");
                     self.failed.insert(class, Instant::now());
                 }
             }
@@ -70,16 +74,22 @@ impl Merges {
     }
 }
 
-fn spawn(merge: Merge, table: &mut Table, shared: Arc<Shared>) -> Result<JoinHandle<Result<Merged>>> {
+fn spawn(
+    merge: Merge,
+    table: &mut Table,
+    columns: &Columns,
+    shared: Arc<Shared>,
+) -> Result<JoinHandle<Result<Merged>>> {
     let (schema, path, runtime) = (table.metadata.schema().clone(), table.names.data_file(), Handle::current());
+    let columns = columns.clone();
     let run = async move {
         if merge.is_large() {
-            // On Linux, the priority belongs to the thread. No query waits for a merge.
+            // On Linux, the priority belongs to the thread. No query waits for a large merge.
             let _ = rustix::process::nice(LARGE_MERGE_NICENESS);
         }
         let _permit = if merge.is_large() { &shared.large_merges } else { &shared.small_merges }.acquire().await;
-        let merged = writer::merge(&shared.store, &schema, &merge.inputs, path).await?;
-        Ok((merge.inputs, merged))
+        let (merged, misfits) = writer::merge(&shared.store, &schema, &columns, &merge.inputs, path).await?;
+        Ok((merge.inputs, merged, misfits))
     };
     Ok(thread::Builder::new().name("merge".into()).spawn(move || runtime.block_on(run))?)
 }

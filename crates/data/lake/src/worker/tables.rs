@@ -1,9 +1,12 @@
 //! The table of a topic together with its error table.
 
-use std::collections::BTreeMap;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
-use tracing::warn;
+use columns::property::CLUSTER_ID;
+use tracing::{info, warn};
 
 use super::Shared;
 use super::merges::Merges;
@@ -12,19 +15,13 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::{Metadata, Position, Progress};
 use crate::iceberg::schema::Schema;
 use crate::reader::Topic;
+use crate::rows::evolution::{Columns, STATE};
 use crate::rows::file::FileWriter;
-use crate::rows::{self, Misfits, Row, inference};
+use crate::rows::{self, Row, upgrade};
 use crate::settings::{Format, Settings};
 use crate::store::Store;
-use crate::table::expiry;
-use crate::writer::{Version, Writer, newest_version, stored_versions};
-
-/// The cluster whose topic the table contains.
-const CLUSTER_ID: &str = "yeoul.cluster-id";
-/// A JSON object with the number of values that did not fit each column.
-const MISFITS: &str = "yeoul.misfits";
-const REFILL: &str =
-    "Then stop the lake and delete the table's folder, to fill it again from the records that the topic still has";
+use crate::table::{Table, expiry};
+use crate::writer::{Version, Writer, newest_version, read_data_file, stored_versions};
 
 /// The two tables of a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,6 +49,9 @@ fn now_ms() -> i64 {
 struct Maintained {
     writer: Writer,
     merges: Merges,
+    columns: Columns,
+    /// Whether the declarations have changed since the last commit.
+    has_new_declarations: bool,
     /// The converted rows of the next commit: complete files, and a file with the current schema that can take more rows.
     staged: Vec<DataFile>,
     open: Option<FileWriter>,
@@ -61,24 +61,51 @@ impl Maintained {
     async fn open(store: &Store, kind: Kind, topic: &str) -> Result<Maintained> {
         let schema = if kind == Kind::Records { Schema::of_records() } else { Schema::of_errors() };
         let writer = Writer::open(store, kind.location(store, topic), schema, now_ms()).await?;
-        Ok(Maintained { writer, merges: Merges::default(), staged: Vec::new(), open: None })
+        let metadata = &writer.table.metadata;
+        let columns = match metadata.properties.contains_key(STATE) {
+            true => {
+                Columns::load(&metadata.properties).ok_or_else(|| LakeError::Unreadable(writer.version().path()))?
+            }
+            false => upgrade::adopt(metadata, kind == Kind::Records && writer.table.files().next().is_some()),
+        };
+        Ok(Maintained {
+            writer,
+            merges: Merges::default(),
+            columns,
+            has_new_declarations: false,
+            staged: Vec::new(),
+            open: None,
+        })
     }
 
-    /// Converts rows for the next commit, and adds their new columns to the schema.
+    /// Applies the declarations, and converts rows for the next commit.
     fn stage(&mut self, mut rows: &mut [Row], settings: &Settings, has_errors: bool) -> Result<()> {
+        self.has_new_declarations |= self.columns.declarations != settings.declarations;
+        self.columns.declare(&settings.declarations);
+        self.update_schema()?;
         while !rows.is_empty() {
-            let converted = rows::convert(self.writer.table.metadata.schema(), settings, has_errors, rows);
-            if converted.schema.fields != self.writer.table.metadata.schema().fields {
-                self.close_file()?;
-            }
+            let converted =
+                rows::convert(self.writer.table.metadata.schema(), &mut self.columns, settings, has_errors, rows);
+            self.set_schema(converted.schema)?;
             if converted.group.rows > 0 {
-                let file = self.open.take().map_or_else(|| FileWriter::new(&converted.schema), Ok)?;
+                let file = self.open.take().map_or_else(|| FileWriter::new(self.writer.table.metadata.schema()), Ok)?;
                 self.open.insert(file).write(&converted.group)?;
             }
-            self.writer.table.set_schema(converted.schema);
-            count_misfits(&mut self.writer.table.metadata.properties, converted.misfits);
             rows = &mut rows[converted.consumed..];
         }
+        Ok(())
+    }
+
+    fn update_schema(&mut self) -> Result<()> {
+        self.set_schema(self.columns.schema(self.writer.table.metadata.schema()))
+    }
+
+    fn set_schema(&mut self, schema: Schema) -> Result<()> {
+        if schema.fields != self.writer.table.metadata.schema().fields {
+            self.close_file()?;
+        }
+        self.writer.table.metadata.last_column_id = self.columns.last_id;
+        self.writer.table.set_schema(schema);
         Ok(())
     }
 
@@ -90,6 +117,7 @@ impl Maintained {
     fn needs_upkeep(&self, settings: &Settings) -> bool {
         let (table, now_ms) = (&self.writer.table, now_ms());
         self.merges.has_finished()
+            || self.has_new_declarations
             || expiry::is_due(&table.metadata.snapshots, now_ms)
             || !table.outdated_files(settings.retention_ms, now_ms).is_empty()
     }
@@ -98,8 +126,11 @@ impl Maintained {
     async fn commit(&mut self, progress: Progress, settings: &Settings) -> Result<()> {
         self.close_file()?;
         let (files, now_ms) = (std::mem::take(&mut self.staged), now_ms());
-        for (inputs, merged) in self.merges.take_finished() {
-            self.writer.change(|table| table.replace(&inputs, merged, now_ms));
+        for (inputs, merged, misfits) in self.merges.take_finished() {
+            if self.writer.change(|table| table.replace(&inputs, merged, now_ms)) {
+                self.columns.count(misfits);
+                self.log_progress();
+            }
         }
         let outdated = self.writer.table.outdated_files(settings.retention_ms, now_ms);
         if !outdated.is_empty() {
@@ -108,28 +139,34 @@ impl Maintained {
         if !files.is_empty() || has_advanced(&self.writer.table.progress(), &progress) {
             self.writer.change(|table| table.append(files, progress, now_ms));
         }
-        self.writer.commit(now_ms).await
+        self.commit_columns(now_ms).await
     }
-}
 
-/// Adds to the counts in the table's properties, and warns of the first misfit of each column.
-fn count_misfits(properties: &mut BTreeMap<String, String>, new: Misfits) {
-    if new.is_empty() {
-        return;
-    }
-    let property = properties.entry(MISFITS.to_owned()).or_default();
-    let mut counts: Misfits = serde_json::from_str(property).unwrap_or_default();
-    for (column, count) in new {
-        if !counts.contains_key(&column) {
-            warn!(
-                "some values do not fit the column `{column}`. It is null in these rows, so sums and filters miss them. \
-                 `_rest` has the values. Declare a type in yeoul.table.columns, such as `{column}:double`. {REFILL}"
-            );
+    /// Ends a commit with the state of the columns, and publishes those that all files have.
+    async fn commit_columns(&mut self, now_ms: i64) -> Result<()> {
+        let Table { manifests, metadata, .. } = &mut self.writer.table;
+        let files = Vec::from_iter(manifests.iter().flat_map(|manifest| &manifest.files).map(|file| &**file));
+        let published = self.columns.publish(&files);
+        self.columns.save(&files, &mut metadata.properties);
+        self.update_schema()?;
+        self.writer.change(|table| table.apply_schema(now_ms));
+        if !published.is_empty() {
+            self.writer.table.expire_history();
         }
-        let total = counts.entry(column).or_default();
-        *total = total.saturating_add(count);
+        self.has_new_declarations = false;
+        self.columns.warnings.drain(..).for_each(|warning| warn!("{warning}"));
+        self.writer.commit(now_ms).await?;
+        published.iter().for_each(|name| info!("the column `{name}` has all its values, and queries can use it"));
+        Ok(())
     }
-    *property = serde_json::json!(counts).to_string();
+
+    fn log_progress(&self) {
+        let needs_rewrite = self.columns.needs_rewrite();
+        let left = self.writer.table.files().filter(|file| needs_rewrite(file)).count();
+        if left > 0 {
+            info!("files to rewrite until all columns are available: {left}");
+        }
+    }
 }
 
 /// A topic of another cluster would look like a topic that was created again, and each switch would repeat all rows.
@@ -152,8 +189,6 @@ pub struct Tables {
     records: Maintained,
     /// The first unreadable record creates this table.
     errors: Option<Maintained>,
-    /// The declared columns that have another type in the table, and are not logged again.
-    conflicts: Vec<String>,
 }
 
 impl Tables {
@@ -171,7 +206,33 @@ impl Tables {
             true => None,
             false => Some(Maintained::open(store, Kind::Errors, topic).await?),
         };
-        Ok(Tables { shared, topic: topic.to_owned(), records, errors, conflicts: Vec::new() })
+        Ok(Tables { shared, topic: topic.to_owned(), records, errors })
+    }
+
+    /// Builds the profile of a table that has none. After a crash or a stop, the scan starts again. Returns false if it has stopped.
+    pub async fn upgrade(&mut self, settings: &Settings, must_stop: impl Fn() -> bool) -> Result<bool> {
+        let records = &mut self.records;
+        if !records.columns.needs_scan {
+            return Ok(true);
+        }
+        records.commit_columns(now_ms()).await?;
+        warn!("an earlier version wrote this table. It gets new rows after the lake has read all its files once");
+        for file in records.writer.table.files() {
+            let _permit = self.shared.large_merges.acquire().await;
+            if must_stop() {
+                return Ok(false);
+            }
+            match read_data_file(&self.shared.store, &file.path).await {
+                Err(error @ LakeError::Damaged(_)) => warn!("{error}"),
+                content => upgrade::scan(&mut records.columns, content?)?,
+            }
+        }
+        upgrade::finish(&mut records.columns, &settings.declarations);
+        records.commit_columns(now_ms()).await.map(|()| true)
+    }
+
+    pub fn is_widening(&self) -> bool {
+        self.records.columns.hidden().next().is_some()
     }
 
     pub fn progress(&self) -> Progress {
@@ -198,7 +259,8 @@ impl Tables {
     }
 
     pub fn needs_upkeep(&self, settings: &Settings) -> bool {
-        self.each().any(|table| table.needs_upkeep(settings))
+        self.records.columns.declarations != settings.declarations
+            || self.each().any(|table| table.needs_upkeep(settings))
     }
 
     pub fn is_merging(&self) -> bool {
@@ -208,10 +270,9 @@ impl Tables {
     /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no error.
     pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
         // A query of an idle topic must not wait for the conversions of other topics.
-        if !rows.is_empty() {
-            let _permit = self.shared.conversions.acquire().await;
-            self.records.stage(&mut rows, settings, self.errors.is_some())?;
-        }
+        let permit = if rows.is_empty() { None } else { Some(self.shared.conversions.acquire().await) };
+        self.records.stage(&mut rows, settings, self.errors.is_some())?;
+        drop(permit);
         rows.retain(|row| row.error.is_some());
         self.commit_errors(rows, topic_id, settings).await
     }
@@ -248,21 +309,10 @@ impl Tables {
         errors.commit(progress, settings).await
     }
 
-    /// Warns of declared types that come too late for their columns.
-    pub fn check_declarations(&mut self, settings: &Settings) {
-        let conflicts = inference::conflicts(self.records.writer.table.metadata.schema(), settings);
-        for column in conflicts.iter().filter(|column| !self.conflicts.contains(column)) {
-            warn!(
-                "the column `{column}` exists with another type than in yeoul.table.columns, and cannot change. Check the setting. {REFILL}"
-            );
-        }
-        self.conflicts = conflicts;
-    }
-
     /// Starts merges and deletes old files.
     pub async fn maintain(&mut self) -> Result<()> {
         for table in std::iter::once(&mut self.records).chain(&mut self.errors) {
-            table.merges.start(&mut table.writer.table, &self.shared)?;
+            table.merges.start(&mut table.writer.table, &table.columns, &self.shared)?;
             table.writer.collect_garbage(now_ms()).await?;
         }
         Ok(())
@@ -280,41 +330,4 @@ fn advance(progress: &mut Progress, topic_id: &str, row: &Row) -> bool {
         progress.partitions.insert(row.partition, after);
     }
     is_new
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use protocol::Uuid;
-    use protocol::records::Record;
-
-    use super::*;
-
-    fn row(offset: i64, value: &'static str) -> Row {
-        let record = Record { offset, timestamp: -1, key: None, value: Some(value.into()), headers: Vec::new() };
-        Row { partition: 0, epoch: 0, record, error: None }
-    }
-
-    #[tokio::test]
-    async fn staged_rows_share_a_file_until_the_schema_grows_and_only_a_commit_stores_them() {
-        let folder = tempfile::tempdir().unwrap();
-        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
-        let (shared, settings) = (Arc::new(Shared::new(store, Duration::MAX, 1)), Settings::default());
-        let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
-        let rows_of = |table: &Maintained| Vec::from_iter(table.writer.table.files().map(|file| file.rows));
-        // The first round ends like a crash, so the second round receives the same records.
-        for commits in [false, true] {
-            let mut tables = Tables::open(shared.clone(), &topic).await.unwrap();
-            assert_eq!(rows_of(&tables.records), [0; 0]);
-            for (offset, value) in (0..).zip([r#"{"a":1}"#, "broken", r#"{"a":2}"#, r#"{"b":3}"#]) {
-                tables.stage(vec![row(offset, value)], "id", &settings).await.unwrap();
-            }
-            if commits {
-                tables.commit(&Progress::default(), &settings).await.unwrap();
-            }
-        }
-        let tables = Tables::open(shared, &topic).await.unwrap();
-        assert_eq!(Vec::from_iter(tables.each().map(rows_of)), [vec![2, 1], vec![1]]);
-    }
 }

@@ -3,16 +3,18 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufReader, BufWriter, Seek, Write};
 use std::ops::Range;
 use std::time::Duration;
 
 use client::{
-    ByPartition, ClientError, Cluster, Consumer, ConsumerOptions, ConsumerRecord, FoundOffset, OffsetSpec, Start,
-    TopicPartition,
+    ByPartition, ClientError, Cluster, ConfigResource, ConfigResourceType, Consumer, ConsumerOptions, ConsumerRecord,
+    FoundOffset, OffsetSpec, Start, TopicPartition,
 };
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
+use protocol::ErrorCode;
 use protocol::messages::metadata_response::MetadataResponseTopic;
+use sql::catalog::Catalog;
 use sql::rows::{Record, Rows};
 use sql::scratch::{self, Scratch, ScratchFile};
 use sql::window::{Window, length};
@@ -49,7 +51,6 @@ impl Snapshot {
 }
 
 /// The records of a topic as lines of JSON.
-#[derive(Debug)]
 pub struct Table {
     pub topic: String,
     pub rows: Rows,
@@ -67,14 +68,19 @@ impl Table {
         self.files.iter().rev().map(|file| file.path.clone()).collect()
     }
 
-    /// Returns a message for each reason why the table lacks records.
+    /// Returns a message for each reason why the table lacks records or values.
     pub fn notices(&self) -> Vec<String> {
         let (topic, records, bytes) = (&self.topic, counted(self.rows.count, "record"), size(self.bytes));
         let limited =
             format!("Topic `{topic}`: the table has only the newest {records} ({bytes}). --all reads all records.");
         let offsets = counted(self.unstable as usize, "offset");
         let open = format!("Topic `{topic}`: the table ends before an open transaction, and lacks the last {offsets}.");
-        [(!self.is_complete).then_some(limited), (self.unstable > 0).then_some(open)].into_iter().flatten().collect()
+        let values = self.rows.notices().into_iter().map(|notice| format!("Topic `{topic}`: {notice}."));
+        [(!self.is_complete).then_some(limited), (self.unstable > 0).then_some(open)]
+            .into_iter()
+            .flatten()
+            .chain(values)
+            .collect()
     }
 }
 
@@ -104,11 +110,14 @@ pub struct Reader<'a> {
     /// The topics that the user may describe.
     topics: BTreeMap<String, MetadataResponseTopic>,
     scratch: &'a Scratch,
+    pub cluster_id: String,
+    /// `None` if it does not answer.
+    pub catalog: Option<Catalog<'a>>,
 }
 
 impl<'a> Reader<'a> {
     /// Connects to the cluster and lists its topics.
-    pub async fn connect(brokers: &Brokers, scratch: &'a Scratch) -> Result<Reader<'a>, Failure> {
+    pub async fn connect(brokers: &Brokers, catalog: Catalog<'a>, scratch: &'a Scratch) -> Result<Reader<'a>, Failure> {
         let settings = Settings::read(brokers.command_config.as_deref(), &[])?;
         let options = ConsumerOptions {
             read_committed: true,
@@ -119,7 +128,9 @@ impl<'a> Reader<'a> {
         let client = settings.client("yeoul-sql", DEFAULT_API_TIMEOUT_MS)?;
         let mut cluster = connect(&brokers.bootstrap_server, client).await?;
         let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
-        Ok(Reader { topics: topics.collect(), cluster, options, scratch })
+        let cluster_id = cluster.metadata(Some(&[]), false).await?.cluster_id.unwrap_or_default();
+        let catalog = catalog.check().await.ok().map(|()| catalog);
+        Ok(Reader { topics: topics.collect(), cluster, options, scratch, cluster_id, catalog })
     }
 
     /// Returns the names of all topics.
@@ -177,7 +188,7 @@ impl<'a> Reader<'a> {
         progress: &Cell<u64>,
     ) -> Result<Table, Failure> {
         let mut window = Window::new(snapshot.offsets(), bytes_max);
-        let (mut rows, mut files) = (Rows::default(), Vec::new());
+        let (mut rows, mut files) = (self.empty_rows(&snapshot.topic).await?, Vec::new());
         while let Some(offsets) = window.next_step() {
             let parts = snapshot.ranges.iter().map(|(partition, all)| (partition.clone(), window.part(all, offsets)));
             let open = parts.filter(|(_, part)| !part.is_empty()).collect();
@@ -191,6 +202,11 @@ impl<'a> Reader<'a> {
             rows = step.rows;
             files.push(step.file);
         }
+        if rows.finish() {
+            for file in &mut files {
+                *file = self.convert(file, &mut rows).await?;
+            }
+        }
         if files.is_empty() {
             // DuckDB needs a file even for an empty table.
             files.push(self.scratch.file()?);
@@ -198,6 +214,27 @@ impl<'a> Reader<'a> {
         self.check_identity(&snapshot.topic).await?;
         let (topic, unstable) = (snapshot.topic.clone(), snapshot.unstable);
         Ok(Table { topic, rows, bytes: window.bytes(), files, is_complete: window.is_complete(), unstable })
+    }
+
+    /// Looks up the declarations and the profile of a topic. The permission Read must suffice for a query.
+    async fn empty_rows(&mut self, topic: &str) -> Result<Rows, Failure> {
+        let resource = ConfigResource { kind: ConfigResourceType::Topic, name: topic.to_owned() };
+        let settings = match self.cluster.describe_configs(&resource).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => Vec::new(),
+            described => described?,
+        };
+        let settings = settings.into_iter().filter_map(|setting| Some((setting.name, setting.value?))).collect();
+        let Some(catalog) = self.catalog else { return Ok(Rows::new(&settings, None)) };
+        Ok(Rows::new(&settings, catalog.peek(topic, &self.cluster_id).await.ok().flatten().as_ref()))
+    }
+
+    async fn convert(&self, lines: &mut ScratchFile, rows: &mut Rows) -> io::Result<ScratchFile> {
+        lines.file.rewind()?;
+        let (mut lines, mut converted) = (BufReader::with_capacity(WRITE_BYTES, &lines.file), self.scratch.file()?);
+        while rows.convert(&mut lines, &mut converted.file).map_err(scratch::explain)? > 0 {
+            tokio::task::yield_now().await;
+        }
+        Ok(converted)
     }
 
     /// Reads until the step is complete or exceeds `bytes_max`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufWriter, Write};
+use std::io::{BufReader, BufWriter, Write};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -20,7 +20,11 @@ use crate::queries::Run;
 use crate::topics::leaders::{
     Extents, Failures, LATEST, READ_COMMITTED, by_leader, list_offsets, reasons, selected, unavailable,
 };
+use crate::topics::setting::overrides;
+use crate::topics::table::peek;
 
+/// The conversion to the final types may multiply the size of the lines by this factor.
+const GROWTH_MAX: u64 = 3;
 const PARTITION_BYTES_MAX: usize = 1 << 20;
 /// The conversion of a message can need ten times its size.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 << 20;
@@ -43,8 +47,10 @@ pub(crate) struct Lines {
 pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, bytes_max: u64) -> Result<Lines> {
     let ranges = committed_ranges(cx, topic).await?;
     let mut window = Window::new(ranges.values().map(length).fold(0, u64::saturating_add), Some(bytes_max));
+    let table = peek(cx, topic).await.ok().flatten();
+    let mut rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref());
     // DuckDB needs a file even for an empty table.
-    let (mut rows, mut paths, mut oversized) = (Rows::default(), vec![run.create_file(cx)?.0], 0);
+    let (mut paths, mut oversized) = (vec![run.create_file(cx)?.0], 0);
     while let Some(offsets) = window.next_step() {
         let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));
         let (unread, (path, file)) = (parts.filter(|(_, part)| !part.is_empty()).collect(), run.create_file(cx)?);
@@ -62,7 +68,28 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
             paths.insert(0, path);
         }
     }
-    Ok(Lines { rows, paths, is_complete: window.is_complete(), oversized })
+    let (lines, converting) = (Lines { rows, paths, is_complete: window.is_complete(), oversized }, cx.clone());
+    run.block(cx, move |run| finish(&converting, run, lines, GROWTH_MAX * bytes_max)).await
+}
+
+/// Determines the columns, and replaces the files if DuckDB would misread them.
+fn finish(cx: &Context, run: &Run, mut lines: Lines, mut bytes_left: u64) -> Result<Lines> {
+    if !lines.rows.finish() {
+        return Ok(lines);
+    }
+    let failed = |error| Run::file_error(cx, error);
+    let too_large =
+        || Error::invalid(t!(cx, "The columns of the messages need too much space. Use the command `yeoul sql`."));
+    for path in &mut lines.paths {
+        let (mut input, (new_path, mut output)) =
+            (BufReader::new(File::open(&path).map_err(failed)?), run.create_file(cx)?);
+        while let bytes @ 1.. = lines.rows.convert(&mut input, &mut output).map_err(failed)? {
+            bytes_left = bytes_left.checked_sub(bytes as u64).ok_or_else(too_large)?;
+            run.check(cx)?;
+        }
+        fs::remove_file(std::mem::replace(path, new_path)).map_err(failed)?;
+    }
+    Ok(lines)
 }
 
 /// Returns the offsets from the log start offset to the last stable offset.

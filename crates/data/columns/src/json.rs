@@ -1,5 +1,7 @@
 //! A JSON parser (RFC 8259) that turns a value into a flat list of tokens, without copying its text.
 
+use std::borrow::Cow;
+
 /// Deeper values are rejected, which limits the recursion.
 const DEPTH_MAX: usize = 128;
 /// A token needs 32 bytes, and its text can be as short as 2 bytes.
@@ -10,28 +12,39 @@ const INVALID: &str = "the value is not valid JSON";
 /// The kind of a JSON value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
+    /// `null`.
     Null,
+    /// `false`.
     False,
+    /// `true`.
     True,
     /// A number without a fraction and an exponent.
     Integer,
+    /// Any other number.
     Decimal,
     /// A string without a backslash.
     Text,
+    /// Any other string.
     EscapedText,
+    /// `[…]`.
     Array,
+    /// `{…}`.
     Object,
 }
 
 /// A value. The tokens of its elements follow it. A member of an object has a token for its name and a token for its value.
 #[derive(Clone, Copy, Debug)]
 pub struct Token {
+    /// Its kind.
     pub kind: Kind,
-    /// The range of the value's text, including quotes.
+    /// What a Connect schema says about the value.
+    pub(crate) traits: u16,
+    /// The first byte of the value's text, including quotes.
     pub start: usize,
+    /// The byte after that text.
     pub end: usize,
     /// The index of the first token after the value and its elements.
-    pub next: usize,
+    next: usize,
 }
 
 /// A parsed JSON object. Its token has the index 0.
@@ -42,8 +55,20 @@ pub struct Document<'a> {
 }
 
 impl<'a> Document<'a> {
-    /// Parses an object. `tokens` is a buffer for reuse. The error is a reason for the error table.
+    /// Parses an object. `tokens` is a buffer for reuse.
+    ///
+    /// # Errors
+    /// A sentence without the value's content: it is no JSON object, or has more than 128 levels or 2 million tokens.
     pub fn parse(bytes: &'a [u8], tokens: &'a mut Vec<Token>) -> Result<Document<'a>, &'static str> {
+        Document::with_marks(bytes, tokens, &[])
+    }
+
+    /// `marks` has the start and the traits of some values, in ascending order.
+    pub(crate) fn with_marks(
+        bytes: &'a [u8],
+        tokens: &'a mut Vec<Token>,
+        marks: &[(usize, u16)],
+    ) -> Parsed<Document<'a>> {
         let text = std::str::from_utf8(bytes).map_err(|_| "the value is not UTF-8")?;
         tokens.clear();
         let mut parser = Parser { bytes, at: 0, tokens };
@@ -51,30 +76,69 @@ impl<'a> Document<'a> {
         if parser.skip_space().is_some() {
             return Err(INVALID);
         }
+        let mut unmarked = tokens.iter_mut();
+        for (start, traits) in marks {
+            unmarked.find(|token| token.start == *start).ok_or(INVALID)?.traits = *traits;
+        }
         match tokens[0].kind {
             Kind::Object => Ok(Document { text, tokens }),
             _ => Err("the value is not a JSON object"),
         }
     }
 
+    /// Returns the token at an index that this document has given.
+    #[inline]
     pub fn token(&self, index: usize) -> Token {
         self.tokens[index]
     }
 
     /// Returns the JSON text of a value.
+    #[inline(always)]
     pub fn source(&self, index: usize) -> &'a str {
         let token = &self.tokens[index];
         &self.text[token.start..token.end]
     }
 
-    /// Returns the content of a string. `None` for other values, and for a string with half of a surrogate pair.
-    pub fn string(&self, index: usize) -> Option<std::borrow::Cow<'a, str>> {
+    /// Returns the content of a string, or the JSON text of another value. Half of a surrogate pair becomes U+FFFD.
+    #[inline(always)]
+    pub fn text(&self, index: usize) -> Cow<'a, str> {
         let token = &self.tokens[index];
         match token.kind {
-            Kind::Text => Some(self.text[token.start + 1..token.end - 1].into()),
-            Kind::EscapedText => serde_json::from_str::<String>(self.source(index)).ok().map(Into::into),
-            _ => None,
+            Kind::Text => self.text[token.start + 1..token.end - 1].into(),
+            Kind::EscapedText => unescape(self.source(index)).into(),
+            _ => self.source(index).into(),
         }
+    }
+
+    /// Whether the value of a member has this name, without escapes. It is much faster than [`Document::text`].
+    #[inline]
+    pub(crate) fn has_plain_name(&self, index: usize, name: &str) -> bool {
+        let token = &self.tokens[index - 1];
+        token.kind == Kind::Text && self.text.as_bytes()[token.start + 1..token.end - 1] == *name.as_bytes()
+    }
+
+    #[inline]
+    pub(crate) fn is_string(&self, index: usize) -> bool {
+        matches!(self.tokens[index].kind, Kind::Text | Kind::EscapedText)
+    }
+
+    /// Whether a value is a string with half of a surrogate pair, as JavaScript writes it after cutting an emoji.
+    #[inline]
+    pub(crate) fn has_half_pair(&self, index: usize) -> bool {
+        self.tokens[index].kind == Kind::EscapedText
+            && ["\\ud", "\\uD"].iter().any(|start| self.source(index).contains(start))
+            && serde_json::from_str::<String>(self.source(index)).is_err()
+    }
+
+    /// Returns the index of an object's last value with this name.
+    pub fn member(&self, object: usize, name: &str) -> Option<usize> {
+        self.members(object).filter(|index| self.text(index - 1) == name).last()
+    }
+
+    /// Returns an object with the members whose values have these indexes, or `None` without an index.
+    pub fn excerpt(&self, indexes: &[usize]) -> Option<String> {
+        let members = indexes.iter().map(|index| [self.source(index - 1), self.source(*index)].join(":"));
+        (!indexes.is_empty()).then(|| format!("{{{}}}", Vec::from_iter(members).join(",")))
     }
 
     /// Returns the indexes of an array's elements.
@@ -86,6 +150,38 @@ impl<'a> Document<'a> {
     pub fn members(&self, index: usize) -> Children<'a> {
         Children { names: 1, ..self.elements(index) }
     }
+}
+
+/// Appends a text as a JSON string.
+pub fn quote(text: &str, out: &mut String) {
+    if text.bytes().any(|byte| matches!(byte, ..0x20 | b'"' | b'\\')) {
+        out.push_str(&serde_json::to_string(text).expect("each string has a JSON text"));
+    } else {
+        out.extend(["\"", text, "\""]);
+    }
+}
+
+/// Whether a text is exactly a number, a boolean, an array or an object.
+pub(crate) fn is_bare_value(text: &str) -> bool {
+    let mut parser = Parser { bytes: text.as_bytes(), at: 0, tokens: &mut Vec::new() };
+    matches!(parser.peek(), Some(b'-' | b'0'..=b'9' | b't' | b'f' | b'[' | b'{'))
+        && parser.value(0).is_ok()
+        && parser.at == text.len()
+}
+
+/// Returns the content of a string whose escape sequences the parser has checked.
+fn unescape(quoted: &str) -> String {
+    serde_json::from_str(quoted).unwrap_or_else(|_| {
+        let (mut units, mut rest) = (Vec::new(), &quoted[1..quoted.len() - 1]);
+        while let Some((plain, escape)) = rest.split_once('\\') {
+            units.extend(plain.encode_utf16());
+            let (code, after) = escape.split_at(if escape.starts_with('u') { 5 } else { 1 });
+            let letter = "btn_fr".find(code).map_or(code.as_bytes()[0].into(), |control| 8 + control as u16);
+            units.push(u16::from_str_radix(&code[1..], 16).unwrap_or(letter));
+            rest = after;
+        }
+        String::from_utf16_lossy(&units) + rest
+    })
 }
 
 /// The values in an array or an object.
@@ -100,6 +196,7 @@ pub struct Children<'a> {
 impl Iterator for Children<'_> {
     type Item = usize;
 
+    #[inline]
     fn next(&mut self) -> Option<usize> {
         if self.at >= self.end {
             return None;
@@ -152,7 +249,7 @@ impl Parser<'_> {
             Some(b'f') => self.word(b"false", Kind::False)?,
             _ => return Err(INVALID),
         };
-        self.tokens.push(Token { kind, start, end: self.at, next: self.tokens.len() + 1 });
+        self.tokens.push(Token { kind, traits: 0, start, end: self.at, next: self.tokens.len() + 1 });
         Ok(())
     }
 
@@ -167,7 +264,7 @@ impl Parser<'_> {
             return Err("the value has more than 128 levels of nesting");
         }
         let (index, start) = (self.tokens.len(), self.at);
-        self.tokens.push(Token { kind, start, end: start, next: index });
+        self.tokens.push(Token { kind, traits: 0, start, end: start, next: index });
         self.at += 1;
         let mut has_more = self.skip_space() != Some(close);
         while has_more {
@@ -184,7 +281,7 @@ impl Parser<'_> {
         if !self.take(close) {
             return Err(INVALID);
         }
-        self.tokens[index] = Token { kind, start, end: self.at, next: self.tokens.len() };
+        self.tokens[index] = Token { kind, traits: 0, start, end: self.at, next: self.tokens.len() };
         Ok(())
     }
 
@@ -268,6 +365,11 @@ mod tests {
                 assert_eq!(Document::parse(text, &mut tokens).is_ok(), expected, "{}", text.escape_ascii());
             }
         }
+    }
+
+    #[test]
+    fn half_of_a_surrogate_pair_changes_no_other_character() {
+        assert_eq!(unescape(r#""é\b\t\n\f\r\"\\\/\ud83d\ude00\ud83dx""#), "é\x08\t\n\x0c\r\"\\/😀\u{fffd}x");
     }
 
     #[test]

@@ -1,0 +1,172 @@
+//! The table of a topic in the lake: its columns, its freshness and its misfits.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use chrono::DateTime;
+use columns::{Declaration, Layout, property};
+use metadata::Topic;
+use sql::catalog::{Catalog, LakeTable};
+
+use super::header::{Header, TopicTab, find, header, page};
+use crate::prelude::*;
+
+pub(super) fn routes(routes: &mut Routes) {
+    let doc = Doc("getTable", "Returns the state of the topic's table in the lake. It needs the permission `Read`.");
+    routes.view("/topics/{name}/table", doc, gather, render);
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TopicTable {
+    topic: Header,
+    /// Whether a catalog answers at `yeoul.console.lake.url`.
+    catalog_answers: bool,
+    /// Null unless that lake fills a table from this topic.
+    table: Option<TableState>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TableState {
+    /// The name in SQL.
+    name: String,
+    /// The table has all messages that were acknowledged before this time, in milliseconds since 1970.
+    complete_as_of_ms: Option<i64>,
+    /// The number of offsets that the table lacked at its last commit.
+    missing_offsets: u64,
+    /// Why the lake cannot bring the table up to date for a query, in English.
+    delay: Option<String>,
+    columns: Vec<TableColumn>,
+    #[serde(flatten)]
+    gaps: Gaps,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TableColumn {
+    name: String,
+    /// Iceberg's type, such as `list<long>`.
+    r#type: String,
+    /// While the column widens and queries cannot use it: the number of files that the lake must still rewrite.
+    files_left: Option<u64>,
+}
+
+/// The values that are only in `_rest`.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Gaps {
+    pub misfits: Vec<Misfits>,
+    /// Whether some fields have no column, because they exceed a limit.
+    omits_fields: bool,
+}
+
+/// The values that do not fit the declared type of a column.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Misfits {
+    column: String,
+    count: u64,
+}
+
+impl Gaps {
+    pub(crate) fn new(misfits: &BTreeMap<String, u64>, omits_fields: bool) -> Gaps {
+        let misfits = misfits.iter().map(|(column, count)| Misfits { column: column.clone(), count: *count });
+        Gaps { misfits: misfits.collect(), omits_fields }
+    }
+
+    pub(crate) fn render(&self, cx: &Context, topic: &str) -> Markup {
+        html! {
+            @for Misfits { column, count } in &self.misfits {
+                div.note.warning {
+                    p { (t!(cx, "Values that do not fit column {column} of {topic}: {count}. Sums miss them, and `_rest` has them. Change the type in `yeoul.table.columns`.",
+                        column = name(column), topic = name(topic), count = cx.count(*count))) }
+                }
+            }
+            @if self.omits_fields {
+                div.note.warning {
+                    p { (t!(cx, "Some fields of {topic} have no column, because their names are too many or too long. `_rest` has them.", topic = name(topic))) }
+                }
+            }
+        }
+    }
+}
+
+/// Returns the last commit of a topic's table. It fails if no catalog answers.
+pub(super) async fn peek(cx: &Context, topic: &Topic) -> io::Result<Option<LakeTable>> {
+    let url = cx.inspector().config().monitoring.lake_url.clone().ok_or(io::ErrorKind::NotConnected)?;
+    Catalog(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await
+}
+
+async fn gather(cx: Context, _: NoInput) -> Result<TopicTable> {
+    let topic = find(&cx)?;
+    // The names of the columns come from the messages.
+    cx.require(Operation::Read, ResourceType::Topic, &topic.name)?;
+    let found = peek(&cx, &topic).await;
+    let (catalog_answers, table) = (found.is_ok(), found.ok().flatten().map(|table| state(&topic.name, &table)));
+    Ok(TopicTable { topic: header(&cx).await?, catalog_answers, table })
+}
+
+fn state(topic: &str, table: &LakeTable) -> TableState {
+    let (mut profile, widenings) = (table.profile().unwrap_or_default(), table.widenings());
+    let declarations = Declaration::parse_list(table.property(property::DECLARATIONS).unwrap_or_default());
+    let layout = Layout::of(&mut profile, &declarations.unwrap_or_default());
+    let columns = layout.columns().iter().map(|column| TableColumn {
+        name: column.name.clone(),
+        r#type: column.kind.to_string(),
+        files_left: widenings.get(&column.name).map(|widening| widening.files_left),
+    });
+    let complete = table.property(property::COMPLETE_AS_OF).and_then(|time| DateTime::parse_from_rfc3339(time).ok());
+    TableState {
+        name: format!("lake.topics.{}", sql::tokens::identifier(topic)),
+        complete_as_of_ms: complete.map(|time| time.timestamp_millis()),
+        missing_offsets: table.property(property::MISSING_OFFSETS).and_then(|count| count.parse().ok()).unwrap_or(0),
+        delay: table.property(property::INCOMPLETE_REASON).map(str::to_owned),
+        columns: columns.collect(),
+        gaps: Gaps::new(&table.misfits(), profile.omits_fields),
+    }
+}
+
+fn render(cx: &Context, view: &TopicTable) -> Page {
+    let body = html! {
+        section #table data-live {
+            @if let Some(table) = &view.table {
+                h2 { (name(&table.name)) }
+                (freshness(cx, table))
+                (table.gaps.render(cx, &view.topic.name))
+                (column_list(cx, table))
+            } @else if view.catalog_answers {
+                p { (t!(cx, "The lake has no table of this topic. To get one, set `yeoul.table.enable=true` for the topic.")) }
+            } @else {
+                p { (t!(cx, "No lake answers. Start `yeoul lake` beside this broker, or set its address in `yeoul.console.lake.url`.")) }
+            }
+        }
+    };
+    page(cx, &view.topic, TopicTab::Table, body)
+}
+
+fn freshness(cx: &Context, table: &TableState) -> Markup {
+    html! {
+        @if let Some(ms) = table.complete_as_of_ms {
+            p { (t!(cx, "The table has all messages from before {time}.", time = cx.time(ms, Precision::Second))) }
+        }
+        @if let Some(delay) = &table.delay {
+            div.note.warning {
+                p { (t!(cx, "Queries can miss newer messages. Missing offsets at the last commit: {count}.", count = cx.count(table.missing_offsets))) }
+                p lang="en" { (visible(delay)) }
+            }
+        } @else {
+            p { (t!(cx, "The lake adds the newest messages before each query.")) }
+        }
+    }
+}
+
+fn column_list(cx: &Context, table: &TableState) -> Markup {
+    let rows = html! {
+        @for column in &table.columns { tr {
+            td { (name(&column.name)) }
+            td {
+                (name(&column.r#type))
+                @if let Some(left) = column.files_left {
+                    " " span.warning { (t!(cx, "Unavailable while it widens. Files left: {count}.", count = cx.count(left))) }
+                }
+            }
+        } }
+    };
+    ui::table("columns", &[Column::text(t!(cx, "Column")), Column::text(t!(cx, "Column type"))], None, rows)
+}

@@ -1,0 +1,254 @@
+//! The names and types of the columns, from a profile and the declarations.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::fmt;
+use std::sync::OnceLock;
+
+use config::Declaration;
+use serde::{Deserialize, Serialize};
+
+use crate::json::{Document, Kind};
+use crate::names::{Spellings, distinguish};
+use crate::profile::traits::*;
+use crate::profile::{Node, Profile};
+use crate::scalar::{Form, Scalar};
+
+/// A list or map is mixed if one value can fill more cells. A list of empty objects needs far more memory in columns than as text.
+const CELLS_MAX: usize = 4 << 20;
+
+/// The type of a column or of a part of it. Each part can be null. It displays like `list<struct<price: long>>`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Type {
+    /// A type without nested fields.
+    Scalar(Scalar),
+    /// `struct<text: string>`, for values without a common type. A plain string would make 9 the `max` of 9 and 100.
+    Mixed,
+    /// Arrays, with the type of their elements.
+    List(Box<Type>),
+    /// Objects with changing names, with the type of their values. The keys are strings.
+    Map(Box<Type>),
+    /// Other objects. The layout has at least one column.
+    Struct(Layout),
+}
+
+impl Type {
+    /// Returns the number of Parquet columns.
+    pub fn leaves(&self) -> usize {
+        match self {
+            Type::Scalar(_) | Type::Mixed => 1,
+            Type::List(element) => element.leaves(),
+            Type::Map(value) => 1 + value.leaves(),
+            Type::Struct(layout) => layout.columns.iter().map(|column| column.kind.leaves()).sum(),
+        }
+    }
+
+    /// Whether stored values of this type are also right for a later type, with nulls in its new fields.
+    pub fn grows_to(&self, later: &Type) -> bool {
+        match (self, later) {
+            (Type::Scalar(old), Type::Scalar(new)) => (old.kind, old.unit_ns) == (new.kind, new.unit_ns),
+            (Type::Mixed, Type::Mixed) => true,
+            (Type::List(old), Type::List(new)) | (Type::Map(old), Type::Map(new)) => old.grows_to(new),
+            (Type::Struct(old), Type::Struct(new)) => {
+                let stays =
+                    |it: &Column| new.position(&it.field).is_some_and(|at| it.kind.grows_to(&new.columns[at].kind));
+                old.columns.iter().all(stays) && old.untyped.is_subset(&new.untyped)
+            }
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for Type {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        match self {
+            Type::Scalar(scalar) => scalar.kind.fmt(formatter),
+            Type::Mixed => formatter.write_str("struct<text: string>"),
+            Type::List(element) => write!(formatter, "list<{element}>"),
+            Type::Map(value) => write!(formatter, "map<string, {value}>"),
+            Type::Struct(layout) => write!(formatter, "struct<{layout}>"),
+        }
+    }
+}
+
+/// The column of a JSON field, or a field of a struct.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Column {
+    /// The name in the JSON.
+    pub field: String,
+    /// The name in queries.
+    pub name: String,
+    /// Its type.
+    pub kind: Type,
+}
+
+/// The columns for the fields of objects.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Layout {
+    columns: Vec<Column>,
+    /// The fields that have values but no type yet, such as `[]` and `{}`. These values belong in `_rest`.
+    pub untyped: BTreeSet<String>,
+    #[serde(skip)]
+    positions: OnceLock<HashMap<String, usize>>,
+}
+
+impl Layout {
+    /// Returns a layout with exactly these columns.
+    pub fn new(columns: Vec<Column>) -> Layout {
+        Layout { columns, ..Layout::default() }
+    }
+
+    /// Returns the layout of a topic. The profile also admits the declared fields that exceed its limit.
+    pub fn of(profile: &mut Profile, declarations: &[Declaration]) -> Layout {
+        profile.admit(declarations);
+        let (mut fields, absent) = (members(&profile.fields.list), Node::default());
+        let known = Spellings::of(fields.iter().map(|(name, _)| *name));
+        // A name with dots can be a path or a top-level name. The first record with the field decides.
+        let declared = declarations.iter().map(|it| &*it.path).filter(|it| !it.contains('.') && known.count(it) == 0);
+        fields.extend(BTreeSet::from_iter(declared).into_iter().map(|name| (name, &absent)));
+        Scope(declarations.iter().map(|it| (Some(&*it.path), it)).collect()).layout(&fields, true)
+    }
+
+    /// Returns the columns, in the order of the first appearance of their fields.
+    pub fn columns(&self) -> &[Column] {
+        &self.columns
+    }
+
+    /// Returns the position of a field's column.
+    pub fn position(&self, field: &str) -> Option<usize> {
+        let all = || self.columns.iter().map(|column| column.field.clone()).zip(0..).collect();
+        self.positions.get_or_init(all).get(field).copied()
+    }
+
+    /// Calls `visit` for each member of an object, with the position of its column and the index of its value.
+    /// It skips a null without a column.
+    #[inline]
+    pub fn assign(&self, document: &Document, object: usize, mut visit: impl FnMut(Option<usize>, usize)) {
+        let mut expected = 0;
+        for index in document.members(object) {
+            let is_expected =
+                self.columns.get(expected).is_some_and(|column| document.has_plain_name(index, &column.field));
+            let position = if is_expected { Some(expected) } else { self.position(&document.text(index - 1)) };
+            expected = position.map_or(expected, |position| position + 1);
+            if position.is_some() || document.token(index).kind != Kind::Null {
+                visit(position, index);
+            }
+        }
+    }
+
+    /// Returns the entries of a map, with the indexes of their values. As in a struct, null is the same as absent.
+    pub fn entries<'a>(document: &Document<'a>, object: usize) -> BTreeMap<Cow<'a, str>, usize> {
+        let mut entries = BTreeMap::new();
+        entries.extend(document.members(object).map(|index| (document.text(index - 1), index)));
+        entries.retain(|_, index| document.token(*index).kind != Kind::Null);
+        entries
+    }
+
+    /// Returns a sentence for each field that a query cannot use in the obvious way: renamed fields, mixed fields and maps.
+    pub fn notices(&self) -> BTreeSet<String> {
+        let mut notices = BTreeSet::new();
+        self.collect_notices("", &mut notices);
+        notices
+    }
+
+    fn collect_notices(&self, parent: &str, notices: &mut BTreeSet<String>) {
+        for Column { field, name, kind } in &self.columns {
+            let path = format!("{parent}{name}");
+            if field != name {
+                let field = field.escape_debug();
+                notices.insert(format!(
+                    "the field `{field}` is in the column `{path}`, because engines would reject its name or confuse it with another"
+                ));
+            }
+            collect_notices(kind, &path, notices);
+        }
+    }
+}
+
+fn collect_notices(kind: &Type, path: &str, notices: &mut BTreeSet<String>) {
+    match kind {
+        Type::Scalar(_) => {}
+        Type::Mixed => notices.extend([format!(
+            "no type holds all values of `{path}`. Query their text in `{path}.text`, or declare a type in yeoul.table.columns"
+        )]),
+        Type::List(element) => collect_notices(element, &format!("{path}.element"), notices),
+        Type::Map(value) => {
+            notices.insert(format!("`{path}` is a map, because the names in its objects change. Query `{path}['NAME']`"));
+            collect_notices(value, &format!("{path}.value"), notices);
+        }
+        Type::Struct(layout) => layout.collect_notices(&format!("{path}."), notices),
+    }
+}
+
+impl fmt::Display for Layout {
+    fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
+        let columns = self.columns.iter().map(|column| format!("{}: {}", column.name, column.kind));
+        formatter.write_str(&Vec::from_iter(columns).join(", "))
+    }
+}
+
+fn members(list: &[(String, Node)]) -> Vec<(&str, &Node)> {
+    list.iter().map(|(name, node)| (name.as_str(), node)).collect()
+}
+
+/// The declarations at and below a field, each with the rest of its path. `None` declares the field itself.
+struct Scope<'a>(Vec<(Option<&'a str>, &'a Declaration)>);
+
+impl<'a> Scope<'a> {
+    fn enter(&self, name: &str, ignores_case: bool) -> Scope<'a> {
+        let entered = self.0.iter().filter_map(|(path, declaration)| {
+            let (start, rest) = (*path)?.split_at_checked(name.len())?;
+            let rest = if rest.is_empty() { None } else { Some(rest.strip_prefix('.')?) };
+            (start == name || (ignores_case && start.eq_ignore_ascii_case(name))).then_some((rest, *declaration))
+        });
+        Scope(entered.collect())
+    }
+
+    fn layout(&self, fields: &[(&str, &Node)], is_top_level: bool) -> Layout {
+        let (spellings, mut layout) = (Spellings::of(fields.iter().map(|(name, _)| *name)), Layout::default());
+        for &(field, node) in fields {
+            match self.enter(field, spellings.count(field) == 1).kind(node) {
+                Some(kind) => layout.columns.push(Column { field: field.to_owned(), name: field.to_owned(), kind }),
+                None => layout.untyped.extend(node.values.has(KINDS).then(|| field.to_owned())),
+            }
+        }
+        distinguish(&mut layout.columns, &spellings, is_top_level);
+        layout
+    }
+
+    /// Returns `None` while the values are only nulls and containers without values.
+    fn kind(&self, node: &Node) -> Option<Type> {
+        let scalar = |kind, unit_ns| Type::Scalar(Scalar { kind, unit_ns, form: form(node) });
+        if let Some((_, declared)) = self.0.iter().rfind(|(rest, _)| rest.is_none()) {
+            return Some(scalar(declared.kind, declared.unit_ns));
+        }
+        // A stray string or number must not take a declared field away from its parent.
+        let is_pinned = !self.0.is_empty() && node.values.has(ARRAY | OBJECT);
+        let kind = match node.values.traits & if is_pinned { ARRAY | OBJECT | OPAQUE } else { KINDS } {
+            0 => None,
+            ARRAY => self.repeated(node, "element", Type::List),
+            OBJECT if node.values.has(MAP) => self.repeated(node, "value", Type::Map),
+            OBJECT => Some(self.layout(&members(&node.members.list), false))
+                .filter(|it| !it.columns.is_empty())
+                .map(Type::Struct),
+            _ => Some(node.values.primitive().map_or(Type::Mixed, |kind| scalar(kind, None))),
+        };
+        kind.or(((node.values.traits & KINDS).count_ones() > 1).then_some(Type::Mixed))
+    }
+
+    fn repeated(&self, node: &Node, name: &str, wrap: fn(Box<Type>) -> Type) -> Option<Type> {
+        // A path can omit `element` before the field of a struct.
+        let short = self.0.iter().filter(|(path, _)| path.and_then(|path| path.split('.').next()) != Some(name));
+        let scope = Scope(short.copied().chain(self.enter(name, false).0).collect());
+        let kind = wrap(scope.kind(node.inner.as_ref()?)?.into());
+        Some(if node.elements_max.saturating_mul(kind.leaves()) > CELLS_MAX { Type::Mixed } else { kind })
+    }
+}
+
+fn form(node: &Node) -> Form {
+    match (node.values.has(QUOTED | OPAQUE), node.values.has(KINDS & !QUOTED)) {
+        (true, true) => Form::Either,
+        (true, false) => Form::Quoted,
+        (false, _) => Form::Bare,
+    }
+}

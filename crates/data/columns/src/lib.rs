@@ -1,0 +1,46 @@
+//! The columns of a topic with JSON values, for the lake, `yeoul sql` and the console (pure).
+//!
+//! A column holds every value of its field, unless the user has declared its type. `docs/decisions/columns.md` explains the rules.
+//!
+//! 1. A [`Reader`] parses each value, and unwraps the envelope of Kafka Connect.
+//! 2. It adds the value to the topic's [`Profile`]: the kinds of values, digits and names of each field.
+//! 3. The profile and the declarations determine the [`Layout`]: the name and the [`Type`] of each column.
+//! 4. A [`Scalar`] converts a JSON value to a [`Cell`] of its column, and back.
+
+mod connect;
+pub mod json;
+mod layout;
+mod names;
+mod number;
+mod profile;
+mod reader;
+mod scalar;
+#[cfg(test)]
+mod tests;
+
+pub use config::{Declaration, Primitive};
+pub use layout::{Column, Layout, Type};
+pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS};
+pub use profile::{Change, OMITTED_FIELDS, Profile};
+pub use reader::{Parsed, Reader};
+pub use scalar::{Cell, Form, MILLIS, Scalar, type_name};
+
+/// The properties of a table that the lake writes and SQL reads.
+pub mod property {
+    /// The cluster whose topic the table contains.
+    pub const CLUSTER_ID: &str = "yeoul.cluster-id";
+    /// The table has all records that were acknowledged before this time (RFC 3339).
+    pub const COMPLETE_AS_OF: &str = "yeoul.complete-as-of";
+    /// Why the table lacks records that were acknowledged before the request.
+    pub const INCOMPLETE_REASON: &str = "yeoul.incomplete-reason";
+    /// The number of offsets that the topic had and the table lacked.
+    pub const MISSING_OFFSETS: &str = "yeoul.missing-offsets";
+    /// The [`Profile`](crate::Profile) as JSON.
+    pub const PROFILE: &str = "yeoul.profile";
+    /// The value of `yeoul.table.columns` that the table follows.
+    pub const DECLARATIONS: &str = "yeoul.declarations";
+    /// A JSON object with the number of values that did not fit each column.
+    pub const MISFITS: &str = "yeoul.misfits";
+    /// A JSON object with the `cause` and the `files-left` of each column that is hidden while it widens.
+    pub const WIDENING: &str = "yeoul.widening";
+}

@@ -1,0 +1,73 @@
+//! The names of columns. A name that engines could confuse with another name gets a suffix.
+
+use std::collections::{HashMap, HashSet};
+
+use crate::layout::{Column, Type};
+
+/// The name of `_partition` for engines that reserve that name.
+pub const PARTITION_ALIAS: &str = "_kafka_partition";
+/// While a column of the lake widens, its name is this prefix and its field id.
+pub const HIDDEN_PREFIX: &str = "_widening_";
+
+/// The record's own parts, and the metadata columns of Iceberg's Java library and of PyArrow.
+const RESERVED: &str = "_partition _kafka_partition _offset _timestamp _key _key:base64 _headers _value _value:base64 _rest \
+    _file _pos _deleted _spec_id _row_id _last_updated_sequence_number __filename __batch_index __fragment_index __last_in_fragment";
+
+pub(crate) fn is_reserved(name: &str) -> bool {
+    let name = name.to_lowercase();
+    RESERVED.split(' ').any(|reserved| reserved == name)
+        || name.starts_with(HIDDEN_PREFIX)
+        || name.starts_with("_headers.")
+}
+
+/// How many fields of an object have each name, if case is ignored.
+pub(crate) struct Spellings(HashMap<String, usize>);
+
+impl Spellings {
+    pub fn of<'a>(names: impl Iterator<Item = &'a str>) -> Spellings {
+        let mut counts = HashMap::new();
+        names.for_each(|name| *counts.entry(name.to_lowercase()).or_default() += 1);
+        Spellings(counts)
+    }
+
+    pub fn count(&self, name: &str) -> usize {
+        self.0.get(&name.to_lowercase()).copied().unwrap_or(0)
+    }
+}
+
+/// Adds the suffixes. If only `E` had a suffix beside `e`, DuckDB's `sum("E")` would sum `e`.
+pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, is_top_level: bool) {
+    let mut given = HashSet::new();
+    for index in 0..columns.len() {
+        let field = &columns[index].field;
+        let is_invalid = field.is_empty() || field.contains(char::is_control) || (is_top_level && is_reserved(field));
+        let is_path = field.contains('.') && columns.iter().any(|other| is_path_into(field, other));
+        if is_invalid || is_path || spellings.count(field) > 1 {
+            let mut name = format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
+            while spellings.count(&name) > 0 || !given.insert(name.to_lowercase()) {
+                name.push('_');
+            }
+            columns[index].name = name;
+        }
+    }
+}
+
+/// Whether engines can take a name with dots for a nested field of a column.
+fn is_path_into(name: &str, column: &Column) -> bool {
+    let first_part = |path: &str| path.split('.').next().map(str::to_lowercase);
+    let nested = || first_part(name.to_lowercase().strip_prefix(&column.field.to_lowercase())?.strip_prefix('.')?);
+    match &column.kind {
+        Type::Scalar(_) => false,
+        Type::Mixed => nested().is_some_and(|part| part == "text"),
+        Type::List(_) | Type::Map(_) => nested().is_some(),
+        Type::Struct(layout) => {
+            nested().is_some_and(|part| layout.columns().iter().any(|it| first_part(&it.name).as_ref() == Some(&part)))
+        }
+    }
+}
+
+/// FNV-1a, folded to 16 bits. Queries contain the result, so it must not change.
+fn hash(name: &str) -> u16 {
+    let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    (hash >> 16) as u16 ^ hash as u16
+}

@@ -1,0 +1,99 @@
+//! Decimal numbers without rounding.
+
+use std::io::Cursor;
+
+/// The widest decimal of Iceberg and DuckDB.
+pub const DIGITS_MAX: u8 = 38;
+/// A double holds each number of this many digits, except near the ends of its range.
+pub const DOUBLE_DIGITS: usize = 15;
+
+/// The number `digits × 10^exponent`. `digits` does not end with a zero, so equal numbers have equal fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Number {
+    digits: i128,
+    exponent: i64,
+    /// The number of digits.
+    length: i64,
+}
+
+impl Number {
+    /// `None` if the text is no number, or has more than 38 significant digits.
+    pub fn parse(text: &str) -> Option<Number> {
+        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let (mut digits, mut length, mut zeros) = (0_i128, 0, 0);
+        for byte in whole.bytes().chain(fraction.bytes()) {
+            match byte {
+                b'0' => zeros += i64::from(length > 0),
+                b'1'..=b'9' if length + zeros < DIGITS_MAX.into() => {
+                    digits = digits * 10_i128.pow(zeros as u32 + 1) + i128::from(byte - b'0');
+                    (length, zeros) = (length + zeros + 1, 0);
+                }
+                _ => return None,
+            }
+        }
+        let exponent = i64::from(exponent.parse::<i32>().ok()?) + zeros - fraction.len() as i64;
+        let digits = if text.starts_with('-') { -digits } else { digits };
+        let has_digits = !whole.is_empty() || !fraction.is_empty();
+        has_digits.then_some(Number { digits, exponent: if digits == 0 { 0 } else { exponent }, length })
+    }
+
+    /// Returns the number of digits before and after the point, each at most 255.
+    pub fn places(self) -> [u8; 2] {
+        [self.length + self.exponent, -self.exponent].map(|places| places.clamp(0, 255) as u8)
+    }
+
+    /// Returns the number times `10^scale`, if that is an integer.
+    pub fn scaled(self, scale: u8) -> Option<i128> {
+        self.digits.checked_mul(10_i128.checked_pow((self.exponent + i64::from(scale)).try_into().ok()?)?)
+    }
+}
+
+/// Returns the double that prints as the same number.
+pub fn exact_double(text: &str) -> Option<f64> {
+    let double: f64 = text.parse().ok()?;
+    if text.len() <= DOUBLE_DIGITS && double.is_normal() {
+        return Some(double);
+    }
+    // Between two equally near texts, `serde_json` chooses as JavaScript and Python do. The standard library does not.
+    let mut printed = Cursor::new([0; 32]);
+    serde_json::to_writer(&mut printed, &double).ok()?;
+    let printed = str::from_utf8(&printed.get_ref()[..printed.position() as usize]).ok()?;
+    (printed == text || Number::parse(printed)? == Number::parse(text)?).then_some(double)
+}
+
+/// Returns the text of `integer / 10^scale`, with `scale` digits after the point.
+pub fn with_point(integer: &str, scale: u8) -> String {
+    let (sign, digits) = integer.split_at(integer.starts_with('-').into());
+    let padded = format!("{digits:0>width$}", width = usize::from(scale) + 1);
+    let (whole, fraction) = padded.split_at(padded.len() - usize::from(scale));
+    [sign, whole, if scale == 0 { "" } else { "." }, fraction].concat()
+}
+
+/// Like [`with_point`], without zeros at the end of the fraction.
+pub fn shortest(mut integer: i128, mut scale: u8) -> String {
+    while scale > 0 && integer % 10 == 0 {
+        (integer, scale) = (integer / 10, scale - 1);
+    }
+    with_point(&integer.to_string(), scale)
+}
+
+/// Returns the digits of a big-endian integer in two's complement. The time grows with the square of the length.
+pub fn from_twos_complement(bytes: &[u8]) -> String {
+    let is_negative = bytes.first().is_some_and(|first| *first >= 0x80);
+    let steps = bytes.iter().map(|byte| (256, u32::from(if is_negative { !byte } else { *byte })));
+    let mut digits = vec![0];
+    for (factor, mut carry) in steps.chain([(1, is_negative.into())]) {
+        for digit in &mut digits {
+            carry += *digit * factor;
+            (*digit, carry) = (carry % 10, carry / 10);
+        }
+        while carry > 0 {
+            digits.push(carry % 10);
+            carry /= 10;
+        }
+    }
+    let digits = digits.iter().rev().filter_map(|digit| char::from_digit(*digit, 10));
+    is_negative.then_some('-').into_iter().chain(digits).collect()
+}

@@ -1,0 +1,423 @@
+//! What the values of each field have been. A profile only grows, so its type fits all earlier values.
+
+use std::collections::HashMap;
+
+use config::{Declaration, Primitive};
+use serde::{Deserialize, Serialize};
+
+use crate::json::{Document, Kind, Token};
+use crate::number::{DIGITS_MAX, DOUBLE_DIGITS, Number, exact_double};
+use traits::*;
+
+/// Further top-level fields get no column.
+const FIELDS_MAX: usize = 500;
+/// An object with more distinct names becomes a map.
+const STRUCT_NAMES_MAX: usize = 200;
+/// The limit for the names in all structs. The struct that would exceed it becomes a map.
+const NESTED_NAMES_MAX: usize = 1000;
+const NAME_BYTES_MAX: usize = 255;
+/// Arrays and objects below this many others are mixed.
+const DEPTH_MAX: usize = 8;
+
+/// The warning for [`Profile::omits_fields`].
+pub const OMITTED_FIELDS: &str = "some fields have no column, because the values have more than 500 top-level names, or a name of \
+    more than 255 bytes. `_rest` has these fields. To give a field a column, declare it in yeoul.table.columns";
+
+/// The bits of [`Values::traits`]. Tables store them, so their numbers must not change.
+pub(crate) mod traits {
+    pub const BOOLEAN: u16 = 1;
+    pub const NUMBER: u16 = 1 << 1;
+    pub const ARRAY: u16 = 1 << 2;
+    pub const OBJECT: u16 = 1 << 3;
+    pub const STRING: u16 = 1 << 4;
+    pub const DATE: u16 = 1 << 5;
+    pub const TIMESTAMP: u16 = 1 << 6;
+    pub const TIMESTAMPTZ: u16 = 1 << 7;
+    pub const BINARY: u16 = 1 << 8;
+    /// A value that the profile does not describe.
+    pub const OPAQUE: u16 = 1 << 9;
+    /// A number with a point or an exponent.
+    pub const FRACTION: u16 = 1 << 10;
+    pub const NOT_LONG: u16 = 1 << 11;
+    pub const NOT_DOUBLE: u16 = 1 << 12;
+    /// A decimal whose schema gives its scale.
+    pub const FIXED_SCALE: u16 = 1 << 13;
+    pub const MAP: u16 = 1 << 14;
+    /// An object whose schema gives its names.
+    pub const FIXED_NAMES: u16 = 1 << 15;
+
+    pub const QUOTED: u16 = STRING | DATE | TIMESTAMP | TIMESTAMPTZ | BINARY;
+    /// Each value has exactly one of these.
+    pub const KINDS: u16 = BOOLEAN | NUMBER | ARRAY | OBJECT | QUOTED | OPAQUE;
+}
+
+/// The effect of a value on the profile of its field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Change {
+    /// The layout stays.
+    #[default]
+    None,
+    /// The profile has grown, for example by a name.
+    Grown,
+    /// The value needs a wider type than the earlier values.
+    Widened,
+}
+
+/// The values of a field, without their nested values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Values {
+    pub traits: u16,
+    /// The most digits before and after the point.
+    whole: u8,
+    scale: u8,
+}
+
+impl Values {
+    fn with(traits: u16) -> Values {
+        Values { traits, ..Values::default() }
+    }
+
+    #[inline]
+    fn of(document: &Document, index: usize, depth: usize) -> Values {
+        let token = document.token(index);
+        Values::with(match token.kind {
+            Kind::Null => 0,
+            Kind::False | Kind::True => BOOLEAN,
+            Kind::Integer => return Values::of_integer(document.source(index), token.traits),
+            Kind::Decimal => return Values::of_fraction(document.source(index), token.traits),
+            Kind::Text | Kind::EscapedText if token.traits == 0 => STRING,
+            Kind::Text | Kind::EscapedText => token.traits,
+            Kind::Array | Kind::Object if depth >= DEPTH_MAX => OPAQUE,
+            Kind::Array => ARRAY,
+            Kind::Object => OBJECT | token.traits,
+        })
+    }
+
+    #[inline]
+    fn of_integer(text: &str, mut traits: u16) -> Values {
+        let digits = text.len() - usize::from(text.starts_with(['-', '0']));
+        if digits > DOUBLE_DIGITS {
+            traits |= if text.parse::<i64>().is_ok() { 0 } else { NOT_LONG };
+            traits |= if digits <= 17 && exact_double(text).is_some() { 0 } else { NOT_DOUBLE };
+        }
+        Values { traits: traits | NUMBER, whole: digits.min(255) as u8, scale: 0 }
+    }
+
+    fn of_fraction(text: &str, mut traits: u16) -> Values {
+        let [whole, mut scale] = Number::parse(text).map_or([u8::MAX; 2], Number::places);
+        if usize::from(whole.saturating_add(scale)) > DOUBLE_DIGITS && exact_double(text).is_none() {
+            traits |= NOT_DOUBLE;
+        }
+        if traits & FIXED_SCALE != 0 && !text.contains(['e', 'E']) {
+            scale = text.split_once('.').map_or(0, |(_, fraction)| fraction.len().min(255) as u8);
+        }
+        Values { traits: traits | NUMBER | FRACTION, whole, scale }
+    }
+
+    /// Whether the kind and the length of a value show that it adds nothing.
+    #[inline]
+    fn surely_cover(self, token: Token) -> bool {
+        match token.kind {
+            _ if token.traits != 0 => false,
+            Kind::Null => true,
+            Kind::Text => self.has(STRING),
+            Kind::Integer => token.end - token.start <= DOUBLE_DIGITS.min(self.whole.into()),
+            _ => false,
+        }
+    }
+
+    fn join(self, other: Values) -> Values {
+        let (whole, scale) = (self.whole.max(other.whole), self.scale.max(other.scale));
+        Values { traits: self.traits | other.traits, whole, scale }
+    }
+
+    pub fn has(self, traits: u16) -> bool {
+        self.traits & traits != 0
+    }
+
+    /// Returns the type without nested fields that holds all values.
+    pub fn primitive(self) -> Option<Primitive> {
+        match self.traits & KINDS {
+            NUMBER => self.numeric(),
+            BOOLEAN => Some(Primitive::Boolean),
+            STRING => Some(Primitive::String),
+            DATE => Some(Primitive::Date),
+            TIMESTAMP => Some(Primitive::Timestamp),
+            TIMESTAMPTZ => Some(Primitive::Timestamptz),
+            BINARY => Some(Primitive::Binary),
+            _ => None,
+        }
+    }
+
+    fn numeric(self) -> Option<Primitive> {
+        let fits = |scale: u8| self.scale <= scale && self.whole.saturating_add(scale) <= DIGITS_MAX;
+        let decimal = |scale| fits(scale).then_some(Primitive::Decimal(DIGITS_MAX, scale));
+        match self.has(FRACTION) {
+            _ if self.has(FIXED_SCALE) => decimal(self.scale),
+            false if self.has(NOT_LONG) => decimal(0),
+            false => Some(Primitive::Long),
+            true if self.has(NOT_DOUBLE) => decimal(9).or(decimal(18)),
+            true => Some(Primitive::Double),
+        }
+    }
+}
+
+/// The profile of a field.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Node {
+    pub values: Values,
+    /// A bound for the number of elements in one value, including nested elements. It is 0 for up to 1,024.
+    pub elements_max: usize,
+    #[serde(skip_serializing_if = "Members::is_empty")]
+    pub members: Members,
+    /// The elements of arrays, and the values of maps.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inner: Option<Box<Node>>,
+    /// The last object that had this field.
+    #[serde(skip)]
+    object: u64,
+}
+
+impl Node {
+    /// Adds a value, and returns its number of elements.
+    #[inline]
+    fn observe(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
+        let values = Values::of(document, index, depth);
+        if self.values.join(values) != self.values {
+            self.widen(values, walk);
+        }
+        walk.is_irregular |= document.has_half_pair(index);
+        if values.has(ARRAY | OBJECT) { self.observe_nested(document, index, depth + 1, walk) } else { 0 }
+    }
+
+    fn widen(&mut self, values: Values, walk: &mut Walk) {
+        let (before, names) = (self.values, self.names());
+        self.merge(Node { values, ..Node::default() });
+        walk.names = walk.names.saturating_sub(names - self.names());
+        let shape = |values: Values| (values.traits & (KINDS | MAP), values.primitive());
+        let is_wider = before.has(KINDS) && shape(before) != shape(self.values);
+        walk.note(if is_wider { Change::Widened } else { Change::Grown });
+    }
+
+    fn observe_nested(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
+        let elements = match document.token(index).kind {
+            Kind::Array => document.elements(index).map(|index| self.observe_inner(document, index, depth, walk)).sum(),
+            _ => self.observe_members(document, index, depth, walk),
+        };
+        if elements > self.elements_max.max(1024) {
+            self.elements_max = elements.next_power_of_two();
+            walk.note(Change::Grown);
+        }
+        elements
+    }
+
+    fn observe_inner(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
+        self.inner.get_or_insert_default().observe(document, index, depth, walk).max(1)
+    }
+
+    fn observe_members(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
+        let (object, mut expected, mut elements) = (walk.next_object(), 0, 0);
+        for index in document.members(index) {
+            if self.members.covers(expected, object, document, index) {
+                expected += 1;
+                continue;
+            }
+            let name = document.text(index - 1);
+            elements += match self.members.find(&name, expected).or_else(|| self.add_member(&name, walk)) {
+                Some(position) => {
+                    expected = position + 1;
+                    self.members.visit(position, object, walk).observe(document, index, depth, walk)
+                }
+                None => self.observe_inner(document, index, depth, walk),
+            };
+        }
+        elements
+    }
+
+    /// Returns `None` if the objects are maps, also because of this name.
+    fn add_member(&mut self, name: &str, walk: &mut Walk) -> Option<usize> {
+        if self.values.has(MAP) {
+            return None;
+        }
+        if self.members.list.len() >= self.names_max() || walk.names >= NESTED_NAMES_MAX || name.len() > NAME_BYTES_MAX
+        {
+            self.widen(Values::with(MAP), walk);
+            return None;
+        }
+        walk.names += 1;
+        walk.note(Change::Grown);
+        Some(self.members.add(name))
+    }
+
+    fn names_max(&self) -> usize {
+        if self.values.has(FIXED_NAMES) { NESTED_NAMES_MAX } else { STRUCT_NAMES_MAX }
+    }
+
+    /// Adds the values of another field. The members of a map then share one profile.
+    fn merge(&mut self, other: Node) {
+        self.values = self.values.join(other.values);
+        self.elements_max = self.elements_max.max(other.elements_max);
+        for (name, member) in other.members.list {
+            let position = self.members.find(&name, 0).unwrap_or_else(|| self.members.add(&name));
+            self.members.list[position].1.merge(member);
+        }
+        if self.values.has(MAP) || self.members.list.len() > self.names_max() {
+            self.values.traits |= MAP;
+            let members = std::mem::take(&mut self.members).list;
+            members.into_iter().for_each(|(_, member)| self.inner.get_or_insert_default().merge(member));
+        }
+        if let Some(inner) = other.inner {
+            self.inner.get_or_insert_default().merge(*inner);
+        }
+    }
+
+    fn children(&self) -> impl Iterator<Item = &Node> {
+        self.members.list.iter().map(|(_, member)| member).chain(self.inner.as_deref())
+    }
+
+    fn names(&self) -> usize {
+        self.members.list.len() + self.children().map(Node::names).sum::<usize>()
+    }
+}
+
+/// The fields of objects, in the order of their first appearance.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub(crate) struct Members {
+    pub list: Vec<(String, Node)>,
+    #[serde(skip)]
+    positions: HashMap<String, usize>,
+}
+
+impl Members {
+    fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// The fast path for most members: it has the expected name, and cannot change the profile.
+    #[inline(always)]
+    fn covers(&mut self, expected: usize, object: u64, document: &Document, index: usize) -> bool {
+        self.list.get_mut(expected).is_some_and(|(name, node)| {
+            node.values.surely_cover(document.token(index))
+                && document.has_plain_name(index, name)
+                && std::mem::replace(&mut node.object, object) != object
+        })
+    }
+
+    /// Producers usually repeat the order of their fields, so `expected` saves most lookups.
+    #[inline]
+    fn find(&mut self, name: &str, expected: usize) -> Option<usize> {
+        if self.list.get(expected).is_some_and(|(known, _)| known == name) {
+            return Some(expected);
+        }
+        let unindexed = self.list.iter().enumerate().skip(self.positions.len());
+        self.positions.extend(unindexed.map(|(position, (name, _))| (name.clone(), position)));
+        self.positions.get(name).copied()
+    }
+
+    fn add(&mut self, name: &str) -> usize {
+        self.list.push((name.to_owned(), Node::default()));
+        self.list.len() - 1
+    }
+
+    fn visit(&mut self, position: usize, object: u64, walk: &mut Walk) -> &mut Node {
+        let node = &mut self.list[position].1;
+        walk.is_irregular |= std::mem::replace(&mut node.object, object) == object;
+        node
+    }
+
+    /// A replacement character can stand for half of a surrogate pair.
+    fn has_replaced_name(&self) -> bool {
+        fn below(node: &Node) -> bool {
+            node.members.has_replaced_name() || node.inner.as_deref().is_some_and(below)
+        }
+        self.list.iter().any(|(name, node)| name.contains(char::REPLACEMENT_CHARACTER) || below(node))
+    }
+}
+
+/// The state that all fields share.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Walk {
+    /// The number of names in all structs.
+    names: usize,
+    #[serde(skip)]
+    objects: u64,
+    #[serde(skip)]
+    change: Change,
+    /// Whether an object has repeated a name, or a string has had half of a surrogate pair.
+    #[serde(skip)]
+    is_irregular: bool,
+}
+
+impl Walk {
+    fn note(&mut self, change: Change) {
+        self.change = self.change.max(change);
+    }
+
+    fn next_object(&mut self) -> u64 {
+        self.objects += 1;
+        self.objects
+    }
+}
+
+/// The fields of a topic. Its size is limited. Below the limits for names, the order of the values changes no type.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Profile {
+    pub(crate) fields: Members,
+    walk: Walk,
+    /// Whether a top-level field has exceeded a limit, and gets no column.
+    pub omits_fields: bool,
+    /// Whether the `schema` and `payload` of Kafka Connect are ordinary fields.
+    pub keeps_envelopes: bool,
+}
+
+impl Profile {
+    /// Adds an object. Calls `changed` with the name of each top-level field that changes the profile.
+    pub fn observe(&mut self, document: &Document, changed: &mut dyn FnMut(&str, Change)) {
+        let (object, mut expected) = (self.walk.next_object(), 0);
+        for index in document.members(0) {
+            if self.fields.covers(expected, object, document, index) {
+                expected += 1;
+                continue;
+            }
+            let name = document.text(index - 1);
+            if let Some(position) = self.fields.find(&name, expected).or_else(|| self.add_field(&name)) {
+                expected = position + 1;
+                self.fields.visit(position, object, &mut self.walk).observe(document, index, 0, &mut self.walk);
+            }
+            if self.walk.change != Change::None {
+                changed(&name, std::mem::take(&mut self.walk.change));
+            }
+        }
+    }
+
+    fn add_field(&mut self, name: &str) -> Option<usize> {
+        let has_room = self.fields.list.len() < FIELDS_MAX && name.len() <= NAME_BYTES_MAX;
+        if has_room || !std::mem::replace(&mut self.omits_fields, true) {
+            self.walk.note(Change::Grown);
+        }
+        has_room.then(|| self.fields.add(name))
+    }
+
+    /// Admits declared fields beyond the limit. Their earlier values are unknown, so they are mixed without the declaration.
+    pub(crate) fn admit(&mut self, declarations: &[Declaration]) {
+        for Declaration { path, .. } in declarations.iter().filter(|it| !it.path.contains('.')) {
+            let is_omitted = self.omits_fields && (self.fields.list.len() >= FIELDS_MAX || path.len() > NAME_BYTES_MAX);
+            if is_omitted && self.fields.find(path, 0).is_none() {
+                self.fields.list.push((path.clone(), Node { values: Values::with(OPAQUE), ..Node::default() }));
+            }
+        }
+    }
+
+    /// Whether any value has had a field.
+    pub fn has_fields(&self) -> bool {
+        !self.fields.is_empty()
+    }
+
+    /// Whether the values that this process has added may have repeated names, reserved names, or halves of surrogate pairs.
+    pub fn is_irregular(&self) -> bool {
+        let has_reserved_name = self.fields.list.iter().any(|(name, _)| crate::names::is_reserved(name));
+        self.walk.is_irregular || has_reserved_name || self.fields.has_replaced_name()
+    }
+}

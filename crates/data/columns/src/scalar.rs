@@ -1,0 +1,195 @@
+//! Converts JSON values to the values of a column, and back.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use chrono::{DateTime, NaiveDate, NaiveDateTime};
+use config::Primitive;
+use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
+
+use crate::json::{self, Document};
+use crate::number::{Number, exact_double, shortest};
+
+/// The years 1 to 9999 in milliseconds since 1970. Several engines cannot read other times.
+pub const MILLIS: Range<i64> = -62_135_596_800_000..253_402_300_800_000;
+pub(crate) const MILLISECOND_NS: i64 = 1_000_000;
+pub(crate) const DAY_NS: i64 = 86_400_000 * MILLISECOND_NS;
+/// Without a unit, a time needs this many digits. A shorter number is probably in seconds.
+const MILLIS_DIGITS_MIN: u8 = 12;
+const BILLION: i128 = 1_000_000_000;
+
+/// A value of a column.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Cell<'a> {
+    /// For `boolean`.
+    Boolean(bool),
+    /// An integer, a decimal without its point, or the days or microseconds of a time.
+    Integer(i128),
+    /// For `double`. It is finite.
+    Double(f64),
+    /// For `string`.
+    Text(Cow<'a, str>),
+    /// For `binary`.
+    Bytes(Vec<u8>),
+}
+
+/// Whether the JSON values of a column were strings. A declared type accepts both `19.99` and `"19.99"`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Form {
+    /// All were strings.
+    Quoted,
+    /// None was a string.
+    Bare,
+    /// Some were strings.
+    Either,
+}
+
+/// The type of a column without nested fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scalar {
+    /// The type in Iceberg.
+    #[serde(with = "type_name")]
+    pub kind: Primitive,
+    /// The declared unit of a time, in nanoseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit_ns: Option<i64>,
+    /// How [`Scalar::restore`] writes values.
+    pub form: Form,
+}
+
+impl Scalar {
+    /// The field `text` of a mixed column. It holds each value.
+    pub const MIXED: Scalar = Scalar { kind: Primitive::String, unit_ns: None, form: Form::Either };
+
+    /// Converts a value that is not null. `None` if it does not fit.
+    ///
+    /// The flag is false if [`Scalar::restore`] cannot give the value back, so that the caller must also keep the original.
+    #[inline(always)]
+    pub fn convert<'a>(&self, document: &Document<'a>, index: usize) -> Option<(Cell<'a>, bool)> {
+        let text = document.text(index);
+        let cell = match self.kind {
+            Primitive::String => return Some((Cell::Text(text), !document.has_half_pair(index))),
+            Primitive::Int | Primitive::Long => Cell::Integer(long(&text)?.into()),
+            Primitive::Double => Cell::Double(exact_double(&text)?),
+            Primitive::Boolean => Cell::Boolean(text.parse().ok()?),
+            Primitive::Decimal(precision, scale) => Cell::Integer(decimal(&text, precision, scale)?),
+            Primitive::Binary => Cell::Bytes(BASE64.decode(text.as_bytes()).ok()?),
+            Primitive::Date | Primitive::Timestamp | Primitive::Timestamptz => {
+                return self.time(&text, document.is_string(index));
+            }
+        };
+        // The column cannot give back the zeros of "007".
+        Some((cell, !document.is_string(index) || self.kind == Primitive::Binary || json::is_bare_value(&text)))
+    }
+
+    fn time(&self, text: &str, is_string: bool) -> Option<(Cell<'static>, bool)> {
+        // Without a unit, "20260301120000" must not count as milliseconds.
+        let (nanos, is_restorable) = match (Number::parse(text), self.unit_ns) {
+            (Some(number), Some(unit_ns)) => nanos_of(number, unit_ns)?,
+            (Some(number), None) if !is_string && number.places()[0] >= MILLIS_DIGITS_MIN => {
+                nanos_of(number, MILLISECOND_NS)?
+            }
+            (_, unit_ns) => (parse_time(text, self.kind)?, unit_ns.is_none()),
+        };
+        let millis = nanos.div_euclid(MILLISECOND_NS.into()).try_into().ok()?;
+        let is_whole = nanos % self.step_ns() == 0;
+        let fits = MILLIS.contains(&millis) && (is_whole || self.kind != Primitive::Date);
+        fits.then(|| (Cell::Integer(nanos.div_euclid(self.step_ns())), is_whole && is_restorable))
+    }
+
+    fn step_ns(&self) -> i128 {
+        if self.kind == Primitive::Date { DAY_NS.into() } else { 1000 }
+    }
+
+    /// Returns a cell as text: numbers with all their digits, times in ISO 8601, and bytes in base64.
+    pub fn print<'a>(&self, cell: Cell<'a>) -> Cow<'a, str> {
+        Cow::Owned(match (cell, self.kind) {
+            (Cell::Text(text), _) => return text,
+            (Cell::Boolean(value), _) => value.to_string(),
+            (Cell::Double(value), _) => serde_json::json!(value).to_string().trim_end_matches(".0").to_owned(),
+            (Cell::Bytes(bytes), _) => BASE64.encode(&bytes),
+            (Cell::Integer(value), Primitive::Decimal(_, scale)) => shortest(value, scale),
+            (Cell::Integer(value), kind) if kind.is_time() => print_time(value * self.step_ns(), kind),
+            (Cell::Integer(value), _) => value.to_string(),
+        })
+    }
+
+    /// Appends the JSON value from which a cell was converted. Its spelling can differ: `1.50` becomes `1.5`.
+    pub fn restore(&self, cell: Cell, out: &mut String) {
+        let unit_ns = self.unit_ns.or((self.kind.is_time() && self.form == Form::Bare).then_some(MILLISECOND_NS));
+        let text = match (cell, unit_ns) {
+            (Cell::Integer(value), Some(unit_ns @ 1..)) => {
+                shortest(value * self.step_ns() * BILLION / i128::from(unit_ns), 9).into()
+            }
+            (cell, _) => self.print(cell),
+        };
+        if self.form != Form::Quoted && json::is_bare_value(&text) {
+            out.push_str(&text)
+        } else {
+            json::quote(&text, out)
+        }
+    }
+}
+
+#[inline]
+fn long(text: &str) -> Option<i64> {
+    text.parse().ok().or_else(|| Number::parse(text)?.scaled(0)?.try_into().ok())
+}
+
+fn decimal(text: &str, precision: u8, scale: u8) -> Option<i128> {
+    Number::parse(text)?.scaled(scale).filter(|value| value.unsigned_abs() < 10_u128.pow(precision.into()))
+}
+
+/// Returns the nanoseconds in a number of units, and whether they are exact.
+fn nanos_of(number: Number, unit_ns: i64) -> Option<(i128, bool)> {
+    let billionths = number.scaled(9)?.checked_mul(unit_ns.into())?;
+    Some((billionths.div_euclid(BILLION), billionths % BILLION == 0))
+}
+
+/// Returns the nanoseconds since 1970.
+fn parse_time(text: &str, kind: Primitive) -> Option<i128> {
+    let time = if kind == Primitive::Timestamptz { time_with_zone(text) } else { time_without_zone(text) }?.and_utc();
+    Some(i128::from(time.timestamp()) * BILLION + i128::from(time.timestamp_subsec_nanos()))
+}
+
+/// Parses RFC 3339 to UTC. The seconds are optional, and the zone can also be `+0900` or `+09`.
+fn time_with_zone(text: &str) -> Option<NaiveDateTime> {
+    let parse = |format| DateTime::parse_from_str(&text.replacen(' ', "T", 1), format);
+    let time = DateTime::parse_from_rfc3339(text).or_else(|_| parse("%FT%T%.f%#z")).or_else(|_| parse("%FT%R%#z"));
+    Some(time.ok()?.naive_utc())
+}
+
+/// Parses a date with an optional time, whose seconds are also optional.
+fn time_without_zone(text: &str) -> Option<NaiveDateTime> {
+    let text = text.replacen(' ', "T", 1);
+    let time = text.parse().or_else(|_| NaiveDateTime::parse_from_str(&text, "%FT%R"));
+    time.or_else(|_| text.parse::<NaiveDate>().map(NaiveDateTime::from)).ok()
+}
+
+fn print_time(nanos: i128, kind: Primitive) -> String {
+    let format = match kind {
+        Primitive::Date => "%F",
+        Primitive::Timestamp => "%FT%T%.f",
+        _ => "%FT%T%.fZ",
+    };
+    let time = i64::try_from(nanos / 1000).ok().and_then(DateTime::from_timestamp_micros);
+    time.map_or_else(|| format!("{nanos} ns"), |time| time.format(format).to_string())
+}
+
+/// For `#[serde(with)]`: a [`Primitive`] as its name in Iceberg.
+pub mod type_name {
+    use config::Primitive;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    /// Writes the name.
+    pub fn serialize<S: Serializer>(kind: &Primitive, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(kind)
+    }
+
+    /// Reads the name, and fails if it is unknown.
+    pub fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Primitive, D::Error> {
+        Primitive::parse(&String::deserialize(deserializer)?).ok_or_else(|| Error::custom("unknown type"))
+    }
+}

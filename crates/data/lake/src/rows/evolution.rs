@@ -1,0 +1,244 @@
+//! The columns of a table over time.
+//!
+//! Iceberg cannot change `long` to `double`, so a top-level column widens in three steps:
+//!
+//! 1. [`Columns::evolve`] replaces it with a hidden column that has new field ids. Queries of its name fail.
+//! 2. Merges rewrite each file that lacks these ids.
+//! 3. [`Columns::publish`] gives the hidden column the name.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use columns::{Column, Declaration, HIDDEN_PREFIX, Layout, OMITTED_FIELDS, Profile, property};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Misfits;
+use super::column::leaves;
+use crate::iceberg::manifest::DataFile;
+use crate::iceberg::schema::{Field, Nested, Primitive, Schema, Type};
+
+/// The property with [`Columns`] as JSON.
+pub const STATE: &str = "yeoul.column-state";
+
+/// Why columns may have to widen, by the name of their JSON field.
+pub type Causes = HashMap<String, String>;
+
+/// A top-level column with its field ids.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Stored {
+    pub column: Column,
+    /// It has the same leaves as `column`, in the same order.
+    pub field: Field,
+    /// By the path below the column.
+    pub misfits: BTreeMap<String, u64>,
+    /// Why the column is hidden.
+    pub cause: Option<String>,
+}
+
+impl Stored {
+    /// Hides the column with a cause, or shows it.
+    pub fn set_cause(&mut self, cause: Option<String>) {
+        self.field.name =
+            if cause.is_some() { format!("{HIDDEN_PREFIX}{}", self.field.id) } else { self.column.name.clone() };
+        self.cause = cause;
+    }
+
+    /// Returns a test of whether a file lacks the column.
+    fn lacked_by(&self) -> impl Fn(&DataFile) -> bool {
+        let ids = BTreeSet::from_iter(leaves([&self.field]).iter().map(|leaf| leaf.id));
+        move |file| !file.columns.iter().any(|column| ids.contains(&column.id))
+    }
+}
+
+/// The columns for the fields of the values. Each commit stores them in the table's properties.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Columns {
+    #[serde(skip)]
+    pub profile: Profile,
+    /// The value of `yeoul.table.columns` that the columns follow.
+    pub declarations: String,
+    pub current: Vec<Stored>,
+    /// The predecessors of the hidden columns. A file has at most one predecessor of each.
+    pub retired: Vec<Stored>,
+    /// The fields without a column that have values in `_rest`. `None` if any field can have such values.
+    pub in_rest: Option<BTreeSet<String>>,
+    /// Ids are never used again, because files can still have the column.
+    pub last_id: i32,
+    pub has_rows: bool,
+    /// Whether the table is older than profiles, and its profile is not built yet.
+    pub needs_scan: bool,
+    /// Lines for the log. The caller removes them.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
+}
+
+impl Columns {
+    /// Reads the properties that [`Columns::save`] wrote.
+    pub fn load(properties: &BTreeMap<String, String>) -> Option<Columns> {
+        let profile = serde_json::from_str(properties.get(property::PROFILE)?).ok()?;
+        Some(Columns { profile, ..serde_json::from_str(properties.get(STATE)?).ok()? })
+    }
+
+    /// Updates the properties of a table with these files.
+    pub fn save(&self, files: &[&DataFile], properties: &mut BTreeMap<String, String>) {
+        let misfits = self.current.iter().flat_map(|stored| {
+            stored.misfits.iter().map(|(path, count)| (format!("{}{path}", stored.column.name), json!(count)))
+        });
+        let widening = self.hidden().map(|stored| {
+            let lacks = stored.lacked_by();
+            let left = files.iter().filter(|file| self.needs_scan || lacks(file)).count();
+            (stored.column.name.clone(), json!({"cause": stored.cause, "files-left": left}))
+        });
+        let values = [
+            (STATE, json!(self).to_string()),
+            (property::PROFILE, json!(self.profile).to_string()),
+            (property::DECLARATIONS, self.declarations.clone()),
+            (property::MISFITS, serde_json::Value::from_iter(misfits).to_string()),
+            (property::WIDENING, serde_json::Value::from_iter(widening).to_string()),
+        ];
+        for (key, value) in values {
+            if matches!(&*value, "" | "{}") {
+                properties.remove(key)
+            } else {
+                properties.insert(key.to_owned(), value)
+            };
+        }
+    }
+
+    pub fn layout(&self) -> Layout {
+        Layout::new(self.current.iter().map(|stored| stored.column.clone()).collect())
+    }
+
+    /// Replaces the value's fields in a schema.
+    pub fn schema(&self, earlier: &Schema) -> Schema {
+        let others = earlier.fields.iter().filter(|field| !field.is_from_value());
+        Schema {
+            id: earlier.id,
+            fields: self.current.iter().map(|stored| &stored.field).chain(others).cloned().collect(),
+        }
+    }
+
+    pub fn hidden(&self) -> impl Iterator<Item = &Stored> {
+        self.current.iter().filter(|stored| stored.cause.is_some())
+    }
+
+    /// Returns a test of whether a file must be rewritten.
+    pub fn needs_rewrite(&self) -> impl Fn(&DataFile) -> bool {
+        let tests = Vec::from_iter(self.hidden().map(Stored::lacked_by));
+        move |file| tests.iter().any(|lacks| lacks(file))
+    }
+
+    /// Applies a valid value of `yeoul.table.columns`.
+    pub fn declare(&mut self, declarations: &str) {
+        if self.declarations != declarations {
+            self.declarations = declarations.to_owned();
+            self.evolve(&Causes::new(), "a change of yeoul.table.columns");
+        }
+    }
+
+    /// Makes the columns follow the profile and the declarations.
+    pub fn evolve(&mut self, causes: &Causes, other_cause: &str) {
+        let layout = Layout::of(&mut self.profile, &Declaration::parse_list(&self.declarations).unwrap_or_default());
+        self.warnings.extend(layout.notices().difference(&self.layout().notices()).cloned());
+        let mut earlier: HashMap<_, _> = self.current.drain(..).map(|it| (it.column.field.clone(), it)).collect();
+        for column in layout.columns() {
+            let cause = causes.get(&column.field).map_or(other_cause, String::as_str);
+            let stored = self.successor(earlier.remove(&column.field), column.clone(), cause);
+            self.current.push(stored);
+        }
+        if self.profile.omits_fields && (self.in_rest.is_some() || self.needs_scan) {
+            self.warnings.push(OMITTED_FIELDS.to_owned());
+        }
+        self.in_rest = (!self.profile.omits_fields).then_some(layout.untyped);
+    }
+
+    fn successor(&mut self, mut old: Option<Stored>, column: Column, cause: &str) -> Stored {
+        let kept = old.take_if(|old| old.column.kind.grows_to(&column.kind));
+        let field = self.number_field(&column, kept.as_ref().map(|kept| (&kept.column, &kept.field)));
+        let has_values = old.is_some() || self.in_rest.as_ref().is_none_or(|fields| fields.contains(&column.field));
+        let (misfits, cause) = match kept {
+            Some(kept) => (kept.misfits, kept.cause),
+            None if self.has_rows && has_values => {
+                self.retired.extend(old);
+                self.warnings.push(widening_warning(&column, cause));
+                (BTreeMap::new(), Some(cause.to_owned()))
+            }
+            None => (BTreeMap::new(), None),
+        };
+        let mut stored = Stored { column, field, misfits, cause: None };
+        stored.set_cause(cause);
+        stored
+    }
+
+    fn next_id(&mut self) -> i32 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    /// Returns Iceberg's field for a column. It keeps the ids of an earlier column that grows to it.
+    fn number_field(&mut self, column: &Column, old: Option<(&Column, &Field)>) -> Field {
+        let id = old.map_or_else(|| self.next_id(), |(_, field)| field.id);
+        Field::new(id, &column.name, self.number(&column.kind, old.map(|(column, field)| (&column.kind, &field.kind))))
+    }
+
+    fn number(&mut self, kind: &columns::Type, old: Option<(&columns::Type, &Type)>) -> Type {
+        use columns::Type::{List, Map, Mixed, Scalar, Struct};
+        match (kind, old) {
+            (Scalar(scalar), _) => Type::Primitive(scalar.kind),
+            (Mixed, Some((_, numbered))) => numbered.clone(),
+            (Mixed, None) => Type::structure(vec![Field::primitive(self.next_id(), "text", Primitive::String)]),
+            (List(new), Some((List(old), Type::Nested(Nested::List { element_id, element, .. })))) => {
+                Type::list(*element_id, self.number(new, Some((old, element))))
+            }
+            (List(new), _) => Type::list(self.next_id(), self.number(new, None)),
+            (Map(new), Some((Map(old), Type::Nested(Nested::Map { key_id, value_id, value, .. })))) => {
+                Type::map(*key_id, *value_id, self.number(new, Some((old, value))))
+            }
+            (Map(new), _) => Type::map(self.next_id(), self.next_id(), self.number(new, None)),
+            (Struct(new), Some((Struct(old), Type::Nested(Nested::Struct { fields })))) => {
+                let earlier =
+                    |it: &Column| old.position(&it.field).and_then(|at| old.columns().get(at).zip(fields.get(at)));
+                Type::structure(new.columns().iter().map(|it| self.number_field(it, earlier(it))).collect())
+            }
+            (Struct(new), _) => Type::structure(new.columns().iter().map(|it| self.number_field(it, None)).collect()),
+        }
+    }
+
+    /// Shows the hidden columns that all files have, and returns their names.
+    pub fn publish(&mut self, files: &[&DataFile]) -> Vec<String> {
+        let mut published = Vec::new();
+        for stored in self.current.iter_mut().filter(|stored| stored.cause.is_some() && !self.needs_scan) {
+            if !files.iter().copied().any(stored.lacked_by()) {
+                stored.set_cause(None);
+                published.push(stored.column.name.clone());
+            }
+        }
+        let hidden = BTreeSet::from_iter(self.hidden().map(|stored| stored.column.field.clone()));
+        self.retired.retain(|retired| hidden.contains(&retired.column.field));
+        published
+    }
+
+    /// Counts the misfits of a new or rewritten file. A column that was replaced meanwhile counts again in its own rewrite.
+    pub fn count(&mut self, misfits: Misfits) {
+        for ((id, path), misfit) in misfits {
+            let Some(stored) = self.current.iter_mut().find(|stored| stored.field.id == id) else { continue };
+            if !stored.misfits.contains_key(&path) {
+                self.warnings.push(format!(
+                    "some values do not fit the column `{}{path}`, first in {}. It is null in these rows, so sums and filters miss \
+                     them. `_rest` has the values. Change or remove its type in yeoul.table.columns to bring them back",
+                    stored.column.name, misfit.first
+                ));
+            }
+            *stored.misfits.entry(path).or_default() += misfit.count;
+        }
+    }
+}
+
+fn widening_warning(column: &Column, cause: &str) -> String {
+    format!(
+        "the column `{}` becomes {:.200}, because of {cause}. Queries of this column fail until the lake has rewritten the table's \
+         files. Wait for that, or fix its type in yeoul.table.columns to prevent further changes",
+        column.name,
+        column.kind.to_string()
+    )
+}

@@ -1,0 +1,128 @@
+//! Reads the state of a topic's table from the catalog of `yeoul lake`.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::time::Duration;
+
+use client::http::{Endpoint, Url};
+use columns::{Profile, property};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+
+use crate::tokens::literal;
+
+/// The catalog answers from its memory, unless it must commit first.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+
+/// The catalog at an `http://` address.
+#[derive(Clone, Copy)]
+pub struct Catalog<'a>(pub &'a str);
+
+impl Catalog<'_> {
+    /// Checks that the catalog answers.
+    ///
+    /// # Errors
+    /// The address is invalid, or there is no successful response within 2 seconds.
+    pub async fn check(self) -> io::Result<()> {
+        self.endpoint("config", TIMEOUT)?.get().await?.success().map(drop)
+    }
+
+    /// Returns the last commit of a topic's table, without causing a commit. `None` unless the lake fills the table from this cluster.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::check`], or the response is not a table.
+    pub async fn peek(self, topic: &str, cluster_id: &str) -> io::Result<Option<LakeTable>> {
+        Ok(self.table(&format!("{topic}?commit=false"), TIMEOUT).await?.filter(|table| !table.is_foreign(cluster_id)))
+    }
+
+    /// Returns a table after a commit, as an engine sees it. `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Those of [`Catalog::peek`], with a limit of 30 seconds.
+    pub async fn load(self, name: &str) -> io::Result<Option<LakeTable>> {
+        self.table(name, COMMIT_TIMEOUT).await
+    }
+
+    /// Returns the statement that gives DuckDB the tables as `lake.topics.NAME`.
+    pub fn attach(self) -> String {
+        let endpoint = literal(self.0.trim_end_matches('/'));
+        format!("ATTACH 'yeoul' AS lake (TYPE iceberg, ENDPOINT {endpoint}, AUTHORIZATION_TYPE 'none');\n")
+    }
+
+    async fn table(self, name: &str, timeout: Duration) -> io::Result<Option<LakeTable>> {
+        #[derive(Deserialize)]
+        struct Loaded {
+            metadata: LakeTable,
+        }
+        let response = self.endpoint(&format!("namespaces/topics/tables/{name}"), timeout)?.get().await?;
+        if response.status == 404 {
+            return Ok(None);
+        }
+        Ok(Some(serde_json::from_slice::<Loaded>(&response.success()?)?.metadata))
+    }
+
+    fn endpoint(self, path: &str, timeout: Duration) -> io::Result<Endpoint> {
+        let url = Url::parse(&format!("{}/v1/{path}", self.0.trim_end_matches('/')));
+        let url = url.ok_or_else(|| io::Error::other("the address is not a valid http:// URL"))?;
+        Ok(Endpoint { timeout, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) })
+    }
+}
+
+/// A column that queries cannot use until the lake has rewritten its files.
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Widening {
+    /// In English, such as `the record at offset 5 of partition 0`.
+    pub cause: String,
+    /// The number of files that lack the column.
+    pub files_left: u64,
+}
+
+/// A table of the lake.
+#[derive(Deserialize)]
+pub struct LakeTable {
+    properties: BTreeMap<String, String>,
+}
+
+impl LakeTable {
+    /// Returns one of the properties in [`columns::property`].
+    pub fn property(&self, key: &str) -> Option<&str> {
+        self.properties.get(key).map(String::as_str)
+    }
+
+    fn parsed<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        serde_json::from_str(self.property(key)?).ok()
+    }
+
+    /// Whether the table contains the topic of another cluster.
+    pub fn is_foreign(&self, cluster_id: &str) -> bool {
+        self.property(property::CLUSTER_ID).is_some_and(|stored| stored != cluster_id)
+    }
+
+    /// Returns the profile of all rows, or `None` before the first commit.
+    pub fn profile(&self) -> Option<Profile> {
+        self.parsed(property::PROFILE)
+    }
+
+    /// Returns the number of values that did not fit, by the path of their column.
+    pub fn misfits(&self) -> BTreeMap<String, u64> {
+        self.parsed(property::MISFITS).unwrap_or_default()
+    }
+
+    /// Returns the hidden columns by their names.
+    pub fn widenings(&self) -> BTreeMap<String, Widening> {
+        self.parsed(property::WIDENING).unwrap_or_default()
+    }
+
+    /// Returns a sentence for each reason why a query lacks rows or values.
+    pub fn notices(&self) -> Vec<String> {
+        let incomplete =
+            self.property(property::INCOMPLETE_REASON).map(|why| format!("it can lack records, because {why}"));
+        let hidden = self.widenings().into_iter().map(|(name, Widening { cause, files_left })| {
+            format!("the column `{name}` is unavailable while it widens, because of {cause}. Files left: {files_left}")
+        });
+        incomplete.into_iter().chain(hidden).chain(self.misfits().iter().map(crate::rows::misfit_notice)).collect()
+    }
+}
