@@ -42,7 +42,7 @@ def other_values(shell):
     """values that are not JSON objects are unchanged in _value"""
     values = ["text\nlines", "42", "[1]", "null", "", '{"a": 1', '{"a": 1}\n{"a": 2}', '{"b": 1, "c": NaN}', "\0"]
     shell.fill("text", [*values, '{\n  "a": 7\r\n}\n', "{}", None])
-    same(shell.values("select * exclude (_partition, _offset, _timestamp, _key, _headers) from text"),
+    same(shell.values("select * exclude (_partition, _offset, _timestamp, _key, _headers) from text", notice="no valid JSON"),
          [*([None, value] for value in values), [7, None], [None, None], [None, None]])
 
 
@@ -62,6 +62,7 @@ def widened_types(shell):
     same(shell.types("types"), {
         "number": "DOUBLE", "huge": "DECIMAL(38,0)", "mixed": MIXED, "any": MIXED, "nested": "STRUCT(a BIGINT[], b VARCHAR)",
         "cases": "STRUCT(a_cd20 BIGINT, A_32c7 BIGINT)", "early": "BOOLEAN", "late": "VARCHAR", "filename": "VARCHAR", **PARTS})
+    shell.rows("select max(mixed) from types", notice="compare them as text")
     rows = shell.rows("from types")
     same([row["_offset"] for row in rows], list(range(2_502)))
     expected = [first, {"number": 1, "huge": 1, "mixed": {"text": "1"}, "any": {"text": "[1]"}, "nested": {"a": [1], "b": None}},

@@ -84,7 +84,7 @@ impl Schema {
 
     fn meaning(&self) -> Meaning {
         let time = |kind, unit_ns, mark| Meaning::Time(Scalar { kind, unit_ns, form: Form::Quoted }, mark);
-        let scale = || self.parameters.as_ref()?.scale.as_ref()?.parse().ok();
+        let scale = || self.parameters.as_ref()?.scale.as_ref().filter(|text| text.len() < 12)?.parse().ok();
         match self.name.as_deref().unwrap_or_default() {
             "org.apache.kafka.connect.data.Decimal" => scale().map_or(Meaning::Base(self.base), Meaning::Decimal),
             "io.debezium.data.VariableScaleDecimal" => Meaning::VariableDecimal,

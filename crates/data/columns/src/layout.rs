@@ -12,7 +12,7 @@ use crate::json::{Document, Kind};
 use crate::names::{Spellings, distinguish};
 use crate::profile::traits::*;
 use crate::profile::{Node, Profile};
-use crate::scalar::{Form, Scalar};
+use crate::scalar::Scalar;
 
 /// A list or map is mixed if one value can fill more cells. A list of empty objects needs far more memory in columns than as text.
 const CELLS_MAX: usize = 4 << 20;
@@ -22,8 +22,9 @@ const CELLS_MAX: usize = 4 << 20;
 pub enum Type {
     /// A type without nested fields.
     Scalar(Scalar),
-    /// `struct<text: string>`, for values without a common type. A plain string would make 9 the `max` of 9 and 100.
-    Mixed,
+    /// `struct<text: string>`, for values without a common type. With a plain string, `price > 10` would compare text.
+    /// It has the name of its field, which is `text` unless queries can know that name from the objects among the values.
+    Mixed(String),
     /// Arrays, with the type of their elements.
     List(Box<Type>),
     /// Objects with changing names, with the type of their values. The keys are strings.
@@ -36,10 +37,24 @@ impl Type {
     /// Returns the number of Parquet columns.
     pub fn leaves(&self) -> usize {
         match self {
-            Type::Scalar(_) | Type::Mixed => 1,
+            Type::Scalar(_) | Type::Mixed(_) => 1,
             Type::List(element) => element.leaves(),
             Type::Map(value) => 1 + value.leaves(),
             Type::Struct(layout) => layout.columns.iter().map(|column| column.kind.leaves()).sum(),
+        }
+    }
+
+    /// Returns the part that has the kept leaves, if any. `keeps` has a flag for each [leaf](Type::leaves).
+    pub fn with_leaves(&self, keeps: &mut impl Iterator<Item = bool>) -> Option<Type> {
+        match self {
+            Type::Scalar(_) | Type::Mixed(_) => keeps.next()?.then(|| self.clone()),
+            Type::List(element) => Some(Type::List(element.with_leaves(keeps)?.into())),
+            Type::Map(value) => Some(Type::Map(keeps.next().and_then(|_key| value.with_leaves(keeps))?.into())),
+            Type::Struct(layout) => {
+                let part = |it: &Column| Some(Column { kind: it.kind.with_leaves(keeps)?, ..it.clone() });
+                let columns = Vec::from_iter(layout.columns.iter().filter_map(part));
+                (!columns.is_empty()).then(|| Type::Struct(Layout::new(columns)))
+            }
         }
     }
 
@@ -47,7 +62,7 @@ impl Type {
     pub fn grows_to(&self, later: &Type) -> bool {
         match (self, later) {
             (Type::Scalar(old), Type::Scalar(new)) => (old.kind, old.unit_ns) == (new.kind, new.unit_ns),
-            (Type::Mixed, Type::Mixed) => true,
+            (Type::Mixed(old), Type::Mixed(new)) => old == new,
             (Type::List(old), Type::List(new)) | (Type::Map(old), Type::Map(new)) => old.grows_to(new),
             (Type::Struct(old), Type::Struct(new)) => {
                 let stays =
@@ -63,7 +78,7 @@ impl fmt::Display for Type {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         match self {
             Type::Scalar(scalar) => scalar.kind.fmt(formatter),
-            Type::Mixed => formatter.write_str("struct<text: string>"),
+            Type::Mixed(name) => write!(formatter, "struct<{name}: string>"),
             Type::List(element) => write!(formatter, "list<{element}>"),
             Type::Map(value) => write!(formatter, "map<string, {value}>"),
             Type::Struct(layout) => write!(formatter, "struct<{layout}>"),
@@ -168,13 +183,15 @@ impl Layout {
 fn collect_notices(kind: &Type, path: &str, notices: &mut BTreeSet<String>) {
     match kind {
         Type::Scalar(_) => {}
-        Type::Mixed => notices.extend([format!(
-            "no type holds all values of `{path}`. Query their text in `{path}.text`, or declare a type in yeoul.table.columns"
+        Type::Mixed(name) => notices.extend([format!(
+            "no type holds all values of `{path}`. `max`, `min` and `order by` compare them as text. \
+             Query their text in `{path}.{name}`, or declare a type in yeoul.table.columns"
         )]),
-        Type::List(element) => collect_notices(element, &format!("{path}.element"), notices),
+        Type::List(element) => collect_notices(element, &format!("{path}[1]"), notices),
         Type::Map(value) => {
-            notices.insert(format!("`{path}` is a map, because the names in its objects change. Query `{path}['NAME']`"));
-            collect_notices(value, &format!("{path}.value"), notices);
+            notices
+                .insert(format!("`{path}` is a map, because the names in its objects change. Query `{path}['NAME']`"));
+            collect_notices(value, &format!("{path}['NAME']"), notices);
         }
         Type::Struct(layout) => layout.collect_notices(&format!("{path}."), notices),
     }
@@ -187,8 +204,11 @@ impl fmt::Display for Layout {
     }
 }
 
+/// Omits a spelling that has only been null, so that it renames no column.
 fn members(list: &[(String, Node)]) -> Vec<(&str, &Node)> {
-    list.iter().map(|(name, node)| (name.as_str(), node)).collect()
+    let all = list.iter().map(|(name, node)| (name.as_str(), node));
+    let used = Spellings::of(all.clone().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| name));
+    all.filter(|(name, node)| node.values.has(KINDS) || used.count(name) == 0).collect()
 }
 
 /// The declarations at and below a field, each with the rest of its path. `None` declares the field itself.
@@ -218,37 +238,40 @@ impl<'a> Scope<'a> {
 
     /// Returns `None` while the values are only nulls and containers without values.
     fn kind(&self, node: &Node) -> Option<Type> {
-        let scalar = |kind, unit_ns| Type::Scalar(Scalar { kind, unit_ns, form: form(node) });
+        let scalar = |kind, unit_ns| Type::Scalar(Scalar { kind, unit_ns, form: node.form });
         if let Some((_, declared)) = self.0.iter().rfind(|(rest, _)| rest.is_none()) {
             return Some(scalar(declared.kind, declared.unit_ns));
         }
         // A stray string or number must not take a declared field away from its parent.
         let is_pinned = !self.0.is_empty() && node.values.has(ARRAY | OBJECT);
-        let kind = match node.values.traits & if is_pinned { ARRAY | OBJECT | OPAQUE } else { KINDS } {
+        // PHP writes an empty object as `[]`.
+        let containers = if node.inner.is_none() && node.values.has(OBJECT) { OBJECT } else { ARRAY | OBJECT };
+        let kind = match node.values.traits & if is_pinned { containers | OPAQUE } else { KINDS } {
             0 => None,
             ARRAY => self.repeated(node, "element", Type::List),
             OBJECT if node.values.has(MAP) => self.repeated(node, "value", Type::Map),
             OBJECT => Some(self.layout(&members(&node.members.list), false))
                 .filter(|it| !it.columns.is_empty())
                 .map(Type::Struct),
-            _ => Some(node.values.primitive().map_or(Type::Mixed, |kind| scalar(kind, None))),
+            _ => Some(node.values.primitive().map_or_else(|| mixed(node), |kind| scalar(kind, None))),
         };
-        kind.or(((node.values.traits & KINDS).count_ones() > 1).then_some(Type::Mixed))
+        kind.or_else(|| ((node.values.traits & KINDS).count_ones() > 1).then(|| mixed(node)))
     }
 
     fn repeated(&self, node: &Node, name: &str, wrap: fn(Box<Type>) -> Type) -> Option<Type> {
-        // A path can omit `element` before the field of a struct.
+        // A path can omit `element` before the field of a struct. In a map, such a path is left from the time when it was a struct.
         let short = self.0.iter().filter(|(path, _)| path.and_then(|path| path.split('.').next()) != Some(name));
-        let scope = Scope(short.copied().chain(self.enter(name, false).0).collect());
+        let scope = Scope(short.filter(|_| name == "element").copied().chain(self.enter(name, false).0).collect());
         let kind = wrap(scope.kind(node.inner.as_ref()?)?.into());
-        Some(if node.elements_max.saturating_mul(kind.leaves()) > CELLS_MAX { Type::Mixed } else { kind })
+        Some(if node.elements_max.saturating_mul(kind.leaves()) > CELLS_MAX { mixed(node) } else { kind })
     }
 }
 
-fn form(node: &Node) -> Form {
-    match (node.values.has(QUOTED | OPAQUE), node.values.has(KINDS & !QUOTED)) {
-        (true, true) => Form::Either,
-        (true, false) => Form::Quoted,
-        (false, _) => Form::Bare,
+fn mixed(node: &Node) -> Type {
+    let members = Spellings::of(node.members.list.iter().map(|(name, _)| name.as_str()));
+    let mut name = if node.values.has(MAP) { "text_" } else { "text" }.to_owned();
+    while members.count(&name) > 0 {
+        name.push('_');
     }
+    Type::Mixed(name)
 }

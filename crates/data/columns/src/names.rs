@@ -37,13 +37,17 @@ impl Spellings {
 
 /// Adds the suffixes. If only `E` had a suffix beside `e`, DuckDB's `sum("E")` would sum `e`.
 pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, is_top_level: bool) {
-    let mut given = HashSet::new();
+    let suffixed = |field: &str| format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
+    let (mut given, taken) =
+        (HashSet::new(), HashSet::<_>::from_iter(columns.iter().map(|it| suffixed(&it.field).to_lowercase())));
     for index in 0..columns.len() {
         let field = &columns[index].field;
         let is_invalid = field.is_empty() || field.contains(char::is_control) || (is_top_level && is_reserved(field));
         let is_path = field.contains('.') && columns.iter().any(|other| is_path_into(field, other));
-        if is_invalid || is_path || spellings.count(field) > 1 {
-            let mut name = format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
+        // Queries can know this name as that of another field.
+        let is_taken = field.split('.').take(1).chain([&**field]).any(|name| taken.contains(&name.to_lowercase()));
+        if is_invalid || is_path || is_taken || spellings.count(field) > 1 {
+            let mut name = suffixed(field);
             while spellings.count(&name) > 0 || !given.insert(name.to_lowercase()) {
                 name.push('_');
             }
@@ -58,7 +62,7 @@ fn is_path_into(name: &str, column: &Column) -> bool {
     let nested = || first_part(name.to_lowercase().strip_prefix(&column.field.to_lowercase())?.strip_prefix('.')?);
     match &column.kind {
         Type::Scalar(_) => false,
-        Type::Mixed => nested().is_some_and(|part| part == "text"),
+        Type::Mixed(name) => nested().is_some_and(|part| part == *name),
         Type::List(_) | Type::Map(_) => nested().is_some(),
         Type::Struct(layout) => {
             nested().is_some_and(|part| layout.columns().iter().any(|it| first_part(&it.name).as_ref() == Some(&part)))

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::json::{Document, Kind, Token};
 use crate::number::{DIGITS_MAX, DOUBLE_DIGITS, Number, exact_double};
+use crate::scalar::Form;
 use traits::*;
 
 /// Further top-level fields get no column.
@@ -167,6 +168,7 @@ impl Values {
 #[serde(default)]
 pub(crate) struct Node {
     pub values: Values,
+    pub form: Form,
     /// A bound for the number of elements in one value, including nested elements. It is 0 for up to 1,024.
     pub elements_max: usize,
     #[serde(skip_serializing_if = "Members::is_empty")]
@@ -256,6 +258,9 @@ impl Node {
 
     /// Adds the values of another field. The members of a map then share one profile.
     fn merge(&mut self, other: Node) {
+        if !self.values.has(KINDS) && other.values.has(QUOTED) {
+            self.form = Form::Quoted;
+        }
         self.values = self.values.join(other.values);
         self.elements_max = self.elements_max.max(other.elements_max);
         for (name, member) in other.members.list {

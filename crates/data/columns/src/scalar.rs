@@ -8,7 +8,7 @@ use config::Primitive;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-use crate::json::{self, Document};
+use crate::json::{self, Document, Kind};
 use crate::number::{Number, exact_double, shortest};
 
 /// The years 1 to 9999 in milliseconds since 1970. Several engines cannot read other times.
@@ -34,15 +34,14 @@ pub enum Cell<'a> {
     Bytes(Vec<u8>),
 }
 
-/// Whether the JSON values of a column were strings. A declared type accepts both `19.99` and `"19.99"`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// How a column gives its values back, because a declared type accepts both `19.99` and `"19.99"`. The first value of the field decides.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Form {
-    /// All were strings.
+    /// As strings.
     Quoted,
-    /// None was a string.
+    /// Without quotation marks, if that is valid JSON.
+    #[default]
     Bare,
-    /// Some were strings.
-    Either,
 }
 
 /// The type of a column without nested fields.
@@ -60,7 +59,7 @@ pub struct Scalar {
 
 impl Scalar {
     /// The field `text` of a mixed column. It holds each value.
-    pub const MIXED: Scalar = Scalar { kind: Primitive::String, unit_ns: None, form: Form::Either };
+    pub const MIXED: Scalar = Scalar { kind: Primitive::String, unit_ns: None, form: Form::Bare };
 
     /// Converts a value that is not null. `None` if it does not fit.
     ///
@@ -69,7 +68,10 @@ impl Scalar {
     pub fn convert<'a>(&self, document: &Document<'a>, index: usize) -> Option<(Cell<'a>, bool)> {
         let text = document.text(index);
         let cell = match self.kind {
-            Primitive::String => return Some((Cell::Text(text), !document.has_half_pair(index))),
+            Primitive::String => {
+                let is_whole = self.restores_text(&text, document.is_string(index)) && !lacks_type(document, index);
+                return Some((Cell::Text(text), is_whole && !document.has_half_pair(index)));
+            }
             Primitive::Int | Primitive::Long => Cell::Integer(long(&text)?.into()),
             Primitive::Double => Cell::Double(exact_double(&text)?),
             Primitive::Boolean => Cell::Boolean(text.parse().ok()?),
@@ -79,8 +81,22 @@ impl Scalar {
                 return self.time(&text, document.is_string(index));
             }
         };
-        // The column cannot give back the zeros of "007".
-        Some((cell, !document.is_string(index) || self.kind == Primitive::Binary || json::is_bare_value(&text)))
+        // The column cannot give back the zeros of "007" and "1.10".
+        let is_whole = !document.is_string(index) || self.kind == Primitive::Binary || self.print(cell.clone()) == text;
+        Some((cell, is_whole))
+    }
+
+    #[inline]
+    fn restores_text(&self, text: &str, is_string: bool) -> bool {
+        // All types read these values alike, with and without quotation marks.
+        let is_neutral =
+            || text.parse::<bool>().is_ok() || Number::parse(text).is_some_and(|it| it.places()[0] < MILLIS_DIGITS_MIN);
+        is_string == self.quotes(text) || is_neutral()
+    }
+
+    #[inline]
+    fn quotes(&self, text: &str) -> bool {
+        self.form == Form::Quoted || !json::is_bare_value(text)
     }
 
     fn time(&self, text: &str, is_string: bool) -> Option<(Cell<'static>, bool)> {
@@ -92,6 +108,7 @@ impl Scalar {
             }
             (_, unit_ns) => (parse_time(text, self.kind)?, unit_ns.is_none()),
         };
+        let is_restorable = is_restorable && (self.unit_ns.is_some() || is_string == (self.form == Form::Quoted));
         let millis = nanos.div_euclid(MILLISECOND_NS.into()).try_into().ok()?;
         let is_whole = nanos % self.step_ns() == 0;
         let fits = MILLIS.contains(&millis) && (is_whole || self.kind != Primitive::Date);
@@ -124,11 +141,16 @@ impl Scalar {
             }
             (cell, _) => self.print(cell),
         };
-        if self.form != Form::Quoted && json::is_bare_value(&text) {
-            out.push_str(&text)
-        } else {
-            json::quote(&text, out)
-        }
+        if self.quotes(&text) { json::quote(&text, out) } else { out.push_str(&text) }
+    }
+}
+
+/// Whether a value has only nulls and containers. Without its declaration, no column may remain for it.
+fn lacks_type(document: &Document, index: usize) -> bool {
+    match document.token(index).kind {
+        Kind::Array => document.elements(index).all(|index| lacks_type(document, index)),
+        Kind::Object => document.members(index).all(|index| lacks_type(document, index)),
+        kind => kind == Kind::Null,
     }
 }
 
@@ -149,6 +171,8 @@ fn nanos_of(number: Number, unit_ns: i64) -> Option<(i128, bool)> {
 
 /// Returns the nanoseconds since 1970.
 fn parse_time(text: &str, kind: Primitive) -> Option<i128> {
+    // "26-03-01" does not mean the year 26.
+    text.get(..4).filter(|year| year.bytes().all(|byte| byte.is_ascii_digit()))?;
     let time = if kind == Primitive::Timestamptz { time_with_zone(text) } else { time_without_zone(text) }?.and_utc();
     Some(i128::from(time.timestamp()) * BILLION + i128::from(time.timestamp_subsec_nanos()))
 }

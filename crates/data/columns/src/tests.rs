@@ -40,6 +40,8 @@ fn the_first_type_that_holds_all_values_decides_in_both_orders() {
         ("1e99999999999", mixed),
         (r#"9 "100""#, mixed),
         ("[] {}", mixed),
+        (r#"{"Text":"a"} "b""#, "struct<text_: string>"),
+        (r#"{"e":1} {"E":null}"#, "struct<e: long>"),
         (r#""2026-01-01" "\ud800""#, "string"),
         ("[] [1,null] [2.5]", "list<double>"),
         ("[[[[[[[[[1]]]]]]]]]", &format!("{}{mixed}{}", "list<".repeat(8), ">".repeat(8))),
@@ -64,13 +66,18 @@ fn all_names_that_engines_would_confuse_get_a_suffix_and_a_notice() {
     let unchanged = found.columns().iter().filter(|it| it.name == it.field).map(|it| &it.name);
     assert_eq!(Vec::from_iter(unchanged), ["log.file", "log"]);
     assert_eq!(found.notices().len(), 6);
+    assert!(layout(&[r#"{"e":1,"E":1,"e_c2ec":1}"#], "").columns().iter().all(|it| it.name != "e_c2ec"));
     assert_eq!(layout(&[r#"{"E":1,"e":1}"#], "E:string").to_string(), "E_308b: string, e_c2ec: long");
 }
 
 #[test]
 fn a_declared_field_keeps_its_type_beside_stray_values() {
-    assert_eq!(kind(r#"{"Age":"x"} 5"#, "x.age:long").to_string(), "struct<Age: long>");
+    assert_eq!(kind(r#"{"Age":"x"} 5 []"#, "x.age:long").to_string(), "struct<Age: long>");
     assert_eq!(kind(r#"[{"p":1},2] "x""#, "x.p:double").to_string(), "list<struct<p: double>>");
+    assert_eq!(
+        kind(&object(0..201, "{}").replace("0\":{}", "0\":1"), "x.n0:long").to_string(),
+        "map<string, struct<text: string>>"
+    );
     assert_eq!(layout(&[object(0..502, "1")], "n501:double").columns()[500].kind.to_string(), "double");
 }
 
@@ -96,6 +103,7 @@ fn a_declared_type_takes_only_exact_values_and_restores_them() {
         ("timestamp(us)", "-1", Some("1969-12-31T23:59:59.999999")),
         ("date(days)", "-1", Some("1969-12-31")),
         ("date(s)", "1", None),
+        ("date", r#""26-03-01""#, None),
     ] {
         let Type::Scalar(scalar) = kind(value, &format!("x:{declared}")) else { panic!("{declared}") };
         let (text, mut tokens, mut restored) = (format!(r#"{{"x":{value}}}"#), Vec::new(), String::new());
@@ -103,6 +111,24 @@ fn a_declared_type_takes_only_exact_values_and_restores_them() {
         assert_eq!(cell.clone().map(|cell| scalar.print(cell)).as_deref(), expected, "{value} as {declared}");
         cell.into_iter().for_each(|cell| scalar.restore(cell, &mut restored));
         assert_eq!(restored, expected.map_or("", |_| value));
+    }
+}
+
+#[test]
+fn the_original_stays_if_another_type_would_read_the_restored_value_differently() {
+    for (declared, first, value, is_whole) in [
+        ("string", "1", r#""19.99""#, true),
+        ("string", "1", r#""20260301120000""#, false),
+        ("string", "1", r#""[1]""#, false),
+        ("double", "1", r#""1.10""#, false),
+        ("string", "[]", "[{}]", false),
+        ("timestamp", "1772359200000", r#""2026-03-01""#, false),
+        ("timestamp", r#""n/a""#, "1772359200000", false),
+    ] {
+        let Type::Scalar(scalar) = kind(&format!("{first} {value}"), &format!("x:{declared}")) else { panic!() };
+        let (text, mut tokens) = (format!(r#"{{"x":{value}}}"#), Vec::new());
+        let converted = scalar.convert(&Document::parse(text.as_bytes(), &mut tokens).unwrap(), 2);
+        assert_eq!(converted.unwrap().1, is_whole, "{value}");
     }
 }
 

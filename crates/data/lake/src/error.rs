@@ -35,7 +35,7 @@ pub enum LakeError {
     OtherCluster { stored: String, connected: String },
     #[error(
         "the data file `{0}` is missing or has a wrong checksum, so queries can fail or return wrong values. \
-         Restore the file, or delete the table's folder to fill the table again from the topic"
+         Stop the lake. Restore the file, or delete the table's folder to fill the table again with the records that the topic still has"
     )]
     Damaged(String),
     #[error("cannot encode or decode Parquet: {0}")]

@@ -53,7 +53,9 @@ impl Workers {
     /// Lets all workers commit their records, and waits until they have ended.
     pub async fn stop(&self) {
         let handles = self.all();
-        handles.iter().for_each(|handle| handle.control.send_modify(|control| control.is_stopping = true));
+        handles.iter().for_each(|handle| {
+            handle.control.send_modify(|control| (control.is_stopping, control.is_retired) = (true, false))
+        });
         for mut handle in handles {
             while handle.status.changed().await.is_ok() {}
         }
@@ -185,7 +187,7 @@ impl Supervisor {
                 });
                 continue;
             }
-            let control = Control { settings, bytes_max, wanted: None, is_stopping: false };
+            let control = Control { settings, bytes_max, wanted: None, is_stopping: false, is_retired: false };
             match worker::spawn(self.workers.shared.clone(), self.for_workers.share_connections(), topic, control) {
                 Ok(handle) => drop(self.workers.handles.lock().insert(name, handle)),
                 Err(error) => problems.push(format!("cannot start a thread for topic {name}: {error}")),
@@ -195,7 +197,7 @@ impl Supervisor {
 
     /// Stops a worker. If it needs longer, the next discovery removes it.
     async fn retire(&self, mut handle: Handle) {
-        handle.control.send_modify(|control| control.is_stopping = true);
+        handle.control.send_modify(|control| (control.is_stopping, control.is_retired) = (true, true));
         if timeout(Duration::from_secs(1), async { while handle.status.changed().await.is_ok() {} }).await.is_ok() {
             self.workers.handles.lock().remove(&handle.topic.name);
         }

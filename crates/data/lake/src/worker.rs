@@ -69,6 +69,8 @@ pub struct Control {
     /// A query needs all records from before this time.
     pub wanted: Option<Instant>,
     pub is_stopping: bool,
+    /// Whether the worker stops because the topic is deleted or disabled, while the process continues.
+    pub is_retired: bool,
 }
 
 /// A time on both clocks.
@@ -266,11 +268,25 @@ impl Worker {
             let control = self.control.borrow_and_update().clone();
             if control.is_stopping {
                 session.stage(&control.settings).await?;
-                return self.commit(&mut session, &control.settings, None).await;
+                self.commit(&mut session, &control.settings, None).await?;
+                return self.finish_widening(&mut session, &control.settings).await;
             }
             session.cursor.bytes_max = control.bytes_max;
             self.step(&mut session, &control).await?;
         }
+    }
+
+    /// No later worker would bring back the hidden columns of a retired table.
+    async fn finish_widening(&self, session: &mut Session, settings: &Settings) -> Result<()> {
+        while session.tables.is_widening() && self.control.borrow().is_retired {
+            session.tables.maintain().await?;
+            if !session.tables.is_merging() {
+                break;
+            }
+            sleep(SHORT_PAUSE).await;
+            self.commit(session, settings, None).await?;
+        }
+        Ok(())
     }
 
     async fn step(&mut self, session: &mut Session, control: &Control) -> Result<()> {

@@ -13,7 +13,7 @@ pub fn is_plain(layout: &Layout) -> bool {
             Type::Scalar(scalar) => matches!(scalar.kind, Boolean | Long | Double | String),
             Type::List(element) => is_plain_type(element),
             Type::Struct(layout) => is_plain(layout),
-            Type::Mixed | Type::Map(_) => false,
+            Type::Mixed(_) | Type::Map(_) => false,
         }
     }
     layout.untyped.is_empty() && layout.columns().iter().all(|it| it.name == it.field && is_plain_type(&it.kind))
@@ -70,7 +70,7 @@ impl<'a> Writer<'a> {
         let document = self.document;
         Some(match (kind, document.token(index).kind) {
             (Type::Scalar(scalar), _) => self.scalar(scalar, index)?,
-            (Type::Mixed, _) => self.between("{", "}", |it| it.entry(Some("text"), "text", &TEXT, index)),
+            (Type::Mixed(name), _) => self.between("{", "}", |it| it.entry(Some(name), name, &TEXT, index)),
             (Type::Struct(layout), Kind::Object) => self.between("{", "}", |it| it.members(layout, index).is_empty()),
             (Type::List(element), Kind::Array) => self.between("[", "]", |it| {
                 document.elements(index).fold(true, |all, index| it.entry(None, "element", element, index) & all)

@@ -29,6 +29,8 @@ pub(crate) enum Content {
     Binary,
 }
 
+const OTHER_VALUES: &str = "some values are no valid JSON objects, so their columns are null. `_value` has them";
+
 /// A key and a value.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
@@ -124,9 +126,20 @@ impl Rows {
         self.profile.omits_fields
     }
 
+    /// Whether a query seems to compare the values of a mixed top-level column, which puts 9 above 100.
+    pub fn compares_mixed(&self, query: &str) -> bool {
+        let query = query.to_lowercase().replace([' ', '\n', '"'], "");
+        let is_compared =
+            |name: String| ["max(", "min(", "orderby"].iter().any(|it| query.contains(&format!("{it}{name}")));
+        let mut mixed = self.layout.columns().iter().filter(|it| matches!(it.kind, columns::Type::Mixed(_)));
+        mixed.any(|it| is_compared(it.name.to_lowercase()))
+    }
+
     /// Returns a sentence for each reason why the columns lack values.
     pub fn notices(&self) -> Vec<String> {
-        self.misfits.iter().map(misfit_notice).chain(self.omits_fields().then(|| OMITTED_FIELDS.to_owned())).collect()
+        let has_other_values = self.other_values != Content::Null && !self.layout.columns().is_empty();
+        let others = [self.omits_fields().then_some(OMITTED_FIELDS), has_other_values.then_some(OTHER_VALUES)];
+        self.misfits.iter().map(misfit_notice).chain(others.into_iter().flatten().map(str::to_owned)).collect()
     }
 
     /// Appends the line of a record.

@@ -44,7 +44,7 @@ fn sql_type(kind: &Type, binary: &str) -> String {
         Type::Scalar(scalar) if scalar.kind == Primitive::Binary => binary.to_owned(),
         // DuckDB knows Iceberg's other names.
         Type::Scalar(scalar) => scalar.kind.to_string(),
-        Type::Mixed => "STRUCT(text VARCHAR)".to_owned(),
+        Type::Mixed(name) => format!("STRUCT({name} VARCHAR)"),
         Type::List(element) => format!("{}[]", sql_type(element, binary)),
         Type::Map(value) => format!("MAP(VARCHAR, {})", sql_type(value, binary)),
         Type::Struct(layout) => {

@@ -130,13 +130,12 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
     }
     views.extend((!query.lake_tables.is_empty()).then(|| Catalog(&args.catalog).attach()));
     let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
-    if let Err(Failure::Failed(_)) = answered {
-        tables.iter().for_each(explain_columns);
-    }
+    let has_failed = matches!(answered, Err(Failure::Failed(_)));
+    tables.iter().filter(|table| has_failed || table.rows.compares_mixed(text)).for_each(explain_columns);
     answered
 }
 
-/// A renamed or mixed column is a likely reason for a failed query.
+/// A renamed or mixed column is a likely reason for a failed query, or for an unexpected order.
 fn explain_columns(table: &Table) {
     table
         .rows

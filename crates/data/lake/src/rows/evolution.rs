@@ -185,8 +185,8 @@ impl Columns {
         use columns::Type::{List, Map, Mixed, Scalar, Struct};
         match (kind, old) {
             (Scalar(scalar), _) => Type::Primitive(scalar.kind),
-            (Mixed, Some((_, numbered))) => numbered.clone(),
-            (Mixed, None) => Type::structure(vec![Field::primitive(self.next_id(), "text", Primitive::String)]),
+            (Mixed(_), Some((_, numbered))) => numbered.clone(),
+            (Mixed(name), None) => Type::structure(vec![Field::primitive(self.next_id(), name, Primitive::String)]),
             (List(new), Some((List(old), Type::Nested(Nested::List { element_id, element, .. })))) => {
                 Type::list(*element_id, self.number(new, Some((old, element))))
             }

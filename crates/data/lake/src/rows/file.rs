@@ -78,7 +78,13 @@ impl FileWriter {
         for (index, group) in reader.metadata().row_groups().iter().enumerate() {
             let source = Source::new(reader.get_row_group(index)?)?;
             let mut widened = source.widen(columns, misfits)?;
-            if 2 * source.rows >= GROUP_ROWS || 2 * group.total_byte_size() >= GROUP_BYTES {
+            // A new field in a list can need as many nulls as the longest column has values.
+            let longest = group.columns().iter().map(|chunk| chunk.num_values() as usize).max().unwrap_or(0);
+            let added = self.leaves.iter().filter(|leaf| !source.chunks.contains_key(&leaf.id)).count();
+            if longest.saturating_mul(added) > CELLS_MAX
+                || 2 * source.rows >= GROUP_ROWS
+                || 2 * group.total_byte_size() >= GROUP_BYTES
+            {
                 self.copy(file, &source, &widened)?;
                 continue;
             }

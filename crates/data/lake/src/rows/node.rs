@@ -43,7 +43,7 @@ impl<'a> Node<'a> {
     fn new(kind: &'a Type, levels: Levels, first: usize) -> Node<'a> {
         let shape = match kind {
             Type::Scalar(scalar) => Shape::Leaf(*scalar, levels.definition),
-            Type::Mixed => Shape::Leaf(Scalar::MIXED, levels.field().definition),
+            Type::Mixed(_) => Shape::Leaf(Scalar::MIXED, levels.field().definition),
             Type::Struct(layout) => Shape::Struct(Members::new(layout, levels, first)),
             Type::List(element) => Shape::List(Node::new(element, levels.element(), first).into()),
             Type::Map(value) => Shape::Map(Node::new(value, levels.element(), first + 1).into()),

@@ -80,7 +80,16 @@ impl<'a> Source<'a> {
 
     /// Calls `visit` for each row, with an object whose only member is the field of a column.
     pub fn restore(&self, stored: &Stored, mut visit: impl FnMut(usize, Document) -> Result<()>) -> Result<()> {
-        let (leaves, node) = (leaves([&stored.field]), Node::top_level(&stored.column.kind));
+        let (mut kind, mut leaves) = (stored.column.kind.clone(), leaves([&stored.field]));
+        // Each field that is newer than the file would need a null for each element of the lists around it.
+        if let Some(present) = kind.with_leaves(&mut leaves.iter().map(|leaf| self.chunks.contains_key(&leaf.id))) {
+            kind = present;
+            leaves.retain(|leaf| self.chunks.contains_key(&leaf.id));
+        }
+        if kind.leaves() != leaves.len() {
+            return Err(malformed());
+        }
+        let node = Node::top_level(&kind);
         let columns = leaves.iter().map(|leaf| self.read(leaf, &leaves)).collect::<Result<Vec<Column>>>()?;
         let mut cursors: Vec<Cursor> = columns.iter().map(Column::cursor).collect();
         let (mut text, mut tokens) = (format!("{{{}:", serde_json::json!(stored.column.field)), Vec::new());

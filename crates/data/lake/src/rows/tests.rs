@@ -141,7 +141,7 @@ fn decimal_bounds_are_signed_and_big_endian_across_row_groups() {
 fn a_string_with_deep_json_does_not_block_a_rewrite() {
     let deep = "[".repeat(128) + &"]".repeat(128);
     let table = Files::new(&[]).add(&[r#"{"a":1}"#, &format!(r#"{{"a":"{deep}"}}"#)]);
-    assert_eq!(table.declare("a:string").rewrite().rows()[1], format!(r#"a="{deep}""#));
+    assert_eq!(table.declare("a:string").rewrite().rows()[1], format!(r#"a="{deep}" _rest="{{"a":"{deep}"}}""#));
 }
 
 #[test]

@@ -156,7 +156,7 @@ impl Maintained {
         self.has_new_declarations = false;
         self.columns.warnings.drain(..).for_each(|warning| warn!("{warning}"));
         self.writer.commit(now_ms).await?;
-        published.iter().for_each(|name| info!("the column `{name}` has all its values, and queries can use it"));
+        published.iter().for_each(|name| info!("the column `{name}` is rewritten, and queries can use it"));
         Ok(())
     }
 

@@ -81,7 +81,7 @@ fn to_json(stored: &Stored) -> String {
         Stored::ListInternal(list) => format!("[{}]", Vec::from_iter(list.elements().iter().map(to_json)).join(",")),
         Stored::MapInternal(map) => object(map.entries().iter().map(|(key, value)| (to_json(key), to_json(value)))),
         Stored::Group(row) => match row.get_column_iter().next() {
-            Some((name, text)) if name == "text" => to_json(text),
+            Some((name, text)) if name.starts_with("text") => to_json(text),
             _ => object(row.get_column_iter().map(|(name, value)| (name, to_json(value)))),
         },
         other => other.to_string(),
