@@ -277,9 +277,10 @@ impl Mover {
     fn advance(&self, current: &Move) -> Result<Option<usize>, MoveError> {
         let Move { partition: name, topic_id, to } = current;
         // The previous move is committed, but the publisher waits for a leader or for space. It still needs that copy.
-        if ReplicaLog::find(&self.node, &self.directories, name)
-            .is_some_and(|original| self.awaits_publisher(&original))
+        if let Some(original) = ReplicaLog::find(&self.node, &self.directories, name)
+            && self.awaits_publisher(&original)
         {
+            self.renew_assignment(&original)?;
             return Err(StorageError::Closed.into());
         }
         self.delete_copies(name, *to)?;
@@ -321,6 +322,15 @@ impl Mover {
         let mut others = self.directories.online().filter(|opened| opened.id != original.directory);
         original.log.is_frozen()
             || others.any(|opened| opened.id == original.assigned && opened.dir.future_log(&name).is_some())
+    }
+
+    /// Commits a move again if a late report of the original's directory has undone it. The original would stay frozen.
+    fn renew_assignment(&self, original: &ReplicaLog) -> Result<(), MoveError> {
+        let ReplicaLog { log, directory, assigned } = original;
+        let is_complete = |copy: Arc<Log>| copy.log_end_offset() >= log.log_end_offset();
+        let has_copy = |to: &&OpenDirectory| to.dir.future_log(&log.id().topic_partition()).is_some_and(is_complete);
+        let undone = self.directories.online().filter(|_| assigned == directory).find(has_copy);
+        undone.map_or(Ok(()), |to| self.assign(log, to))
     }
 
     /// Returns the copy. Starts a new copy if the old one ends before the original's first record.

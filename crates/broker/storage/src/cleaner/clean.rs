@@ -98,7 +98,7 @@ impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
         self.prepare()?;
-        let (mut skipped, mut unreadable) = (self.shortened()?, None);
+        let (mut skipped, mut unreadable) = (self.damaged()?, None);
         loop {
             match self.run_without(&skipped) {
                 Err(CleanError::Unreadable { segment, offset, source }) if skipped.insert(segment) => {
@@ -116,16 +116,16 @@ impl Cleaning<'_> {
         }
     }
 
-    /// A new segment would turn the missing end of a file into a gap.
-    fn shortened(&self) -> Result<Skipped, CleanError> {
-        let mut shortened = Skipped::new();
+    /// A new segment would turn the missing end of a file into a gap, and its other holes would count as repaired.
+    fn damaged(&self) -> Result<Skipped, CleanError> {
+        let mut damaged = Skipped::from_iter(self.log.damaged_segments().map(|segment| segment.base_offset()));
         for segment in self.log.segments_from(0) {
             match self.log.check_continues(&segment) {
-                Err(SegmentError::Corrupt { .. }) => _ = shortened.insert(segment.base_offset()),
+                Err(SegmentError::Corrupt { .. }) => _ = damaged.insert(segment.base_offset()),
                 checked => checked?,
             }
         }
-        Ok(shortened)
+        Ok(damaged)
     }
 
     /// Stores the offsets that a start needs after this cleaning, and proves the producer state and the transaction indexes.
@@ -373,7 +373,10 @@ impl Cleaning<'_> {
     fn replace(&self, group: &[Inactive], cleaned: &Segment) -> Result<(), CleanError> {
         let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
         let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
-        let replaced = self.log.replace_segments(&originals, cleaned, end_offset, self.truncation_count);
+        let replaced = match originals.iter().all(|original| self.log.holes_of(original).is_empty()) {
+            true => self.log.replace_segments(&originals, cleaned, end_offset, self.truncation_count),
+            false => Err(CleanError::Canceled),
+        };
         if let Err(error) = &replaced
             && !matches!(error, CleanError::Replace(_))
         {

@@ -99,13 +99,13 @@ impl Log {
             .collect()
     }
 
-    pub(super) fn damaged_segments(&self) -> impl Iterator<Item = Arc<Segment>> {
+    pub(crate) fn damaged_segments(&self) -> impl Iterator<Item = Arc<Segment>> {
         let is_scanned = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.is_complete);
         self.segments_from(0).into_iter().filter(is_scanned).filter(|segment| !self.holes_of(segment).is_empty())
     }
 
     /// Omits deleted records, and the gaps that compaction can have caused.
-    pub(super) fn holes_of(&self, segment: &Segment) -> Vec<Hole> {
+    pub(crate) fn holes_of(&self, segment: &Segment) -> Vec<Hole> {
         let Some(found) = segment.findings() else { return Vec::new() };
         let is_gap = |hole: &Hole| {
             hole.positions.is_empty()

@@ -102,12 +102,13 @@ impl LogDir {
         // After this, all records are in the segments, as after a clean shutdown.
         self.checkpoint()?;
         future.finish()?;
+        let creating = self.deletions.lock();
         let log = self.rename_and_open(&future)?;
         log.take_producers_of(&future);
         let mut logs = self.context.logs.write();
         logs.insert(partition.clone(), log.clone());
         self.context.futures.write().remove(partition);
-        drop(logs);
+        drop((logs, creating));
         self.context.store_recovery_points()?;
         Ok(Some(log))
     }

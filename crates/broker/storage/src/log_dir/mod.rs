@@ -129,7 +129,7 @@ impl LogDir {
         let dir = self.context.dir.join(id.dir_name());
         self.make_dir(&dir, id)?;
         let log = Log::create(self.context.clone(), id.clone(), dir, config, 0);
-        let log = self.context.logs.write().entry(partition).or_insert(log).clone();
+        self.context.logs.write().insert(partition, log.clone());
         drop(deletions);
         self.context.request_journal_for_logs();
         Ok(log)

@@ -283,6 +283,23 @@ fn a_batch_inside_a_value_is_not_taken_for_a_record() {
 }
 
 #[sim::test]
+fn the_cleaner_leaves_a_segment_with_a_hole_until_its_repair() {
+    let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
+    let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));
+    let replica = Replica::with(&batches).compacted();
+    let (host, dirs) = (host_at(&replica.disk, 1, NOW_MS), vec![replica.dir.clone()]);
+    let cleaner = storage::Cleaner::new(host, dirs, storage::CleanerSettings::default);
+    replica.damage(&batches[3], 80..90);
+    replica.scan();
+    cleaner.clean_filthiest().unwrap();
+    assert_eq!(replica.holes(), [(3, 4)]);
+    replica.repair(&[&Replica::with(&batches)]).unwrap();
+    assert!(replica.stored().contains(&batches[3]));
+    cleaner.clean_filthiest().unwrap();
+    assert!(!replica.stored().contains(&batches[3]));
+}
+
+#[sim::test]
 fn a_compacted_log_takes_only_the_batch_that_it_had() {
     let own = Vec::from_iter(batches().into_iter().step_by(2));
     let (replica, source) = (Replica::with(&own).compacted(), Replica::with(&batches()));

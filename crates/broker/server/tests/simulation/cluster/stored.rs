@@ -118,7 +118,8 @@ fn read(log: &Log) -> Result<(i64, Bytes), Box<dyn Error>> {
     let mut offset = start;
     while offset < end {
         let request = ReadRequest { offset, max_bytes: 1 << 24, min_one_batch: true, up_to: ReadLimit::LogEnd };
-        let (slice, _) = log.read_with_aborted(request)?;
+        // The first read fails while the log cannot name the aborted transactions. It can end before a hanging transaction.
+        let slice = log.read_with_aborted(request).and_then(|_| log.read(request))?;
         let at = bytes.len();
         match slice.data {
             SliceData::Empty => {}
