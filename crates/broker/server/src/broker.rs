@@ -12,6 +12,7 @@ use crate::meters::Meters;
 use crate::monitoring::Monitoring;
 use crate::network::Peer;
 use crate::node::Node;
+use crate::partitions::fetch_sessions::{PartitionKey, TopicKey};
 use crate::partitions::{Partition, Partitions};
 use crate::security::Security;
 use crate::security::access::Access;
@@ -49,6 +50,15 @@ impl Broker {
         self.partition_of(known, number)
     }
 
+    /// Returns a partition that this node leads or follows.
+    pub(crate) fn partition_in_any_role(&self, (topic, number): &PartitionKey) -> Result<Arc<Partition>, ErrorCode> {
+        let topic_id = match topic {
+            TopicKey::Name(name) => self.node.published().image.topics.by_name(name).map(|topic| topic.id),
+            TopicKey::Id(id) => Some(*id),
+        };
+        topic_id.and_then(|id| self.partitions.served.in_any_role(id, *number)).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
     fn partition_of(&self, topic: &metadata::Topic, number: i32) -> Result<Arc<Partition>, ErrorCode> {
         if let Some(partition) = self.partitions.served.get(topic.id, number) {
             return Ok(partition);
@@ -61,7 +71,7 @@ impl Broker {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         // The partition has no usable log here: either the log cannot be opened or created, or its log directory is offline.
-        let own = known.leader == self.node.id;
+        let own = known.leading_broker() == Some(self.node.id);
         let is_offline = known.leader == -1 && !self.is_directory_online(known);
         Err(if own || is_offline { ErrorCode::KafkaStorageError } else { ErrorCode::NotLeaderOrFollower })
     }

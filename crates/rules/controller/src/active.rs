@@ -14,7 +14,7 @@ use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
 use crate::leader_moves::RecentMoves;
 use crate::sessions::{HeartbeatConnection, Sessions};
-use crate::{Context, Decision, Refusal, departures};
+use crate::{Context, Decision, Refusal, departures, witness};
 
 /// Maximum number of periodic elections in one decision, as in Kafka.
 const ELECTIONS_MAX: usize = 1000;
@@ -95,6 +95,9 @@ impl ActiveController {
             if is_repeated { Vec::new() } else { departures::end_incarnation(context, request, is_clean) };
         let record = registration(image, request, arrival.next_offset);
         let broker_epoch = record.broker_epoch;
+        if witness::is_witness(request) && known.is_none() {
+            records.push(witness::feature_record(true));
+        }
         records.push(record.into());
         self.sessions.forget_unregistered(image);
         let session = self.sessions.of(request.broker_id, broker_epoch);

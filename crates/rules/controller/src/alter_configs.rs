@@ -241,7 +241,7 @@ fn cleared_elrs(records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     records.iter().filter_map(of_min_insync_replicas).collect()
 }
 
-/// A partition without an ISR commits nothing, so its ELR stays valid. In Apache Kafka, it loses the ELR and needs an unclean election.
+/// A partition without a broker in sync commits nothing, so its ELR stays valid. In Apache Kafka, it loses the ELR and needs an unclean election.
 fn restored_elrs(image: &Image, records: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let names = records.iter().filter_map(|record| match record {
         MetadataRecord::ClearElr(record) => Some(record.topic_name.as_str()),
@@ -255,15 +255,17 @@ fn restored_elrs(image: &Image, records: &[MetadataRecord]) -> Vec<MetadataRecor
 }
 
 fn restored_elrs_of(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
-    topic.partitions().filter(|(_, partition)| partition.isr.is_empty()).map(|(partition_id, partition)| {
-        MetadataRecord::from(PartitionChangeRecord {
-            topic_id: topic.id,
-            partition_id,
-            eligible_leader_replicas: Some(partition.elr.clone()),
-            last_known_elr: Some(partition.last_known_elr.clone()),
-            ..Default::default()
-        })
-    })
+    topic.partitions().filter(|(_, partition)| partition.brokers_in_sync().next().is_none()).map(
+        |(partition_id, partition)| {
+            MetadataRecord::from(PartitionChangeRecord {
+                topic_id: topic.id,
+                partition_id,
+                eligible_leader_replicas: Some(partition.elr.clone()),
+                last_known_elr: Some(partition.last_known_elr.clone()),
+                ..Default::default()
+            })
+        },
+    )
 }
 
 fn cleared_elr(record: &ConfigRecord) -> MetadataRecord {

@@ -64,25 +64,26 @@ fn decide(
     check_leader(old, sender, proposal)?;
     let isr: Vec<i32> = members(proposal).map(|(id, _)| id).collect();
     let recovery = LeaderRecovery::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
-    check_isr(old, &isr, recovery)?;
+    check_isr(rules.image, old, &isr, recovery)?;
     check_members(rules.image, old, proposal)?;
     let cause = Cause::Proposal(&isr, recovery);
     let Some(change) = rules.change(proposal.partition_index, old, cause) else {
         return Ok(Decision::unchanged(accepted(proposal, old)));
     };
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
-    // The proposal can complete a reassignment that removes the leader.
+    // The proposal can complete a reassignment that removes the leader, or end the leadership of a witness.
     let reply =
         if new.leader == sender { accepted(proposal, &new) } else { refused(proposal, ErrorCode::NewLeaderElected) };
     Ok(Decision { records: vec![change.into()], reply })
 }
 
-/// Returns the proposal with which a broker leaves the ISR and gives up its leadership. `None` if it is not in the ISR, or alone there.
+/// Returns the proposal with which a broker leaves the ISR and gives up its leadership. `None` if it is not in the ISR, or the last broker there.
 ///
 /// The proposal omits its sender and has the state `RECOVERING`. No Apache Kafka broker sends this, and its controller rejects it.
 pub fn withdrawal(broker_id: i32, number: i32, partition: &Partition) -> Option<Proposal> {
     let others = partition.isr.iter().filter(|id| **id != broker_id);
-    (partition.isr.len() > 1 && partition.isr.contains(&broker_id)).then(|| Proposal {
+    let is_last_broker = partition.brokers_in_sync().eq([broker_id]);
+    (!is_last_broker && partition.isr.contains(&broker_id)).then(|| Proposal {
         partition_index: number,
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
@@ -104,7 +105,16 @@ fn withdraw(
     // A record with a leader starts a leader epoch. No earlier fetch can then return the sender to the ISR, so it may empty its log.
     change.leader = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?.leader;
     let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
-    if new.isr.len() < rules.min_insync_replicas() || !old.isr.contains(&new.leader) {
+    let cluster = &rules.image.cluster;
+    let can_continue = match cluster.witness() {
+        // Producers then get an error at once, and do not wait for a full witness.
+        Some(witness) if witness == sender => old.has_committed_records(new.leader),
+        witness => {
+            let helps = new.isr.len() == 1 && witness.is_some_and(|id| cluster.is_active(id));
+            new.isr.len() + usize::from(helps) >= rules.min_insync_replicas() && old.isr.contains(&new.leader)
+        }
+    };
+    if !can_continue {
         return Err(ErrorCode::NotEnoughReplicas);
     }
     Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
@@ -136,8 +146,14 @@ pub(crate) fn check_epochs(partition: &Partition, proposal: &Proposal) -> Result
     }
 }
 
-fn check_isr(partition: &Partition, isr: &[i32], recovery: LeaderRecovery) -> Result<(), ErrorCode> {
-    let has_distinct_replicas = partition.replicas.iter().filter(|id| isr.contains(id)).count() == isr.len();
+fn check_isr(image: &Image, partition: &Partition, isr: &[i32], recovery: LeaderRecovery) -> Result<(), ErrorCode> {
+    // The witness can be unregistered without a change of the partition, so the leader must not wait for new metadata.
+    let is_former_witness = |id: &i32| image.cluster.broker(*id).is_none() && image.cluster.controller(*id).is_some();
+    if isr.iter().any(is_former_witness) {
+        return Err(ErrorCode::IneligibleReplica);
+    }
+    let has_distinct_replicas =
+        image.cluster.replicas_and_witness(partition).filter(|id| isr.contains(id)).count() == isr.len();
     let may_recover = partition.leader_recovery == LeaderRecovery::Recovering && isr.len() == 1;
     let is_valid = has_distinct_replicas
         && isr.contains(&partition.leader)

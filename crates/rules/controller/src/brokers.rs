@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use metadata::{DirectoryId, Image, KRAFT_VERSION, METADATA_VERSION};
+use metadata::{DirectoryId, Image, KRAFT_VERSION, METADATA_VERSION, WITNESS_VERSION};
 use protocol::ErrorCode;
 use protocol::messages::register_broker_record::{BrokerEndpoint, BrokerFeature};
 use protocol::messages::{
@@ -13,7 +13,7 @@ use protocol::messages::{
 
 use crate::directories::LOG_DIRS_MAX;
 use crate::elections::elections_after_unfence;
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision, Refusal, check_witness};
 
 /// The result of a registration: the broker epoch, or an error.
 pub type Registration = Result<i64, Refusal>;
@@ -60,6 +60,7 @@ pub(crate) fn check_registration(
     if request.broker_id < 0 {
         return invalid("The broker id must not be negative.");
     }
+    check_witness(image, request)?;
     check_directories(image, request)?;
     request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))?;
     check_features(image, request)
@@ -71,7 +72,7 @@ pub(crate) fn check_cluster_member(
     request: &BrokerRegistrationRequest,
     kraft_version: i16,
 ) -> Result<(), Refusal> {
-    for other in image.cluster.brokers().filter(|other| other.broker_id != request.broker_id) {
+    for other in image.cluster.brokers_and_witness().filter(|other| other.broker_id != request.broker_id) {
         if let Some(directory) = other.log_dirs.iter().find(|id| request.log_dirs.contains(id)) {
             return invalid(format!("The log directory {directory} belongs to broker {}.", other.broker_id));
         }
@@ -107,7 +108,9 @@ fn check_features(image: &Image, request: &BrokerRegistrationRequest) -> Result<
     if !request.features.iter().any(|feature| feature.name == METADATA_VERSION) {
         return invalid("The broker does not name its levels of metadata.version.");
     }
-    for feature in request.features.iter().filter(|feature| feature.name != KRAFT_VERSION) {
+    // The registration of a witness enables its feature.
+    for feature in request.features.iter().filter(|feature| ![KRAFT_VERSION, WITNESS_VERSION].contains(&&*feature.name))
+    {
         let level = image.features.level(&feature.name);
         check_level(&feature.name, level, (feature.min_supported_version, feature.max_supported_version))?;
     }

@@ -43,7 +43,7 @@ pub fn register_controller(
     if !image.features.metadata_version().has_controller_registrations() {
         return Decision::unchanged(());
     }
-    let features = metadata::readable_features().map(feature).collect();
+    let features = metadata::registered_features(false).map(feature).collect();
     let record = RegisterControllerRecord { controller_id, incarnation_id, end_points, features, ..Default::default() };
     Decision { records: unless_known(image, record), reply: () }
 }
@@ -82,6 +82,9 @@ fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), R
     if !image.features.metadata_version().has_controller_registrations() {
         let message = "Controllers can register only with metadata.version 3.7-IV0 or later.";
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
+    }
+    if image.cluster.witness().is_some() && request.features.iter().all(|it| it.name != metadata::WITNESS_VERSION) {
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
     }
     request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))
 }

@@ -13,7 +13,7 @@ use protocol::messages::{
 use crate::brokers::{change_of, fencing};
 use crate::directories::is_offline;
 use crate::partition_change::{Cause, change_partitions, is_replicated};
-use crate::{Context, Decision};
+use crate::{Context, Decision, Refusal, witness};
 
 pub(crate) fn fence(context: &Context<'_>, broker: &RegisterBrokerRecord) -> Vec<MetadataRecord> {
     let Some(record) = fencing(broker, true) else { return Vec::new() };
@@ -57,18 +57,26 @@ pub fn unregister_broker(
     request: &UnregisterBrokerRequest,
 ) -> Decision<UnregisterBrokerResponse> {
     let broker_id = request.broker_id;
-    let Some(broker) = context.image.cluster.broker(broker_id) else {
-        let error_code = ErrorCode::BrokerIdNotRegistered.code();
-        let error_message = Some(format!("Broker ID {broker_id} is not currently registered"));
-        return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
+    let cluster = &context.image.cluster;
+    let unknown =
+        || Refusal::new(ErrorCode::BrokerIdNotRegistered, format!("Broker ID {broker_id} is not currently registered"));
+    let broker = match witness::check_unregistration(context.image, broker_id)
+        .and(cluster.broker(broker_id).ok_or_else(unknown))
+    {
+        Ok(broker) => broker,
+        Err(refusal) => {
+            let (error_code, error_message) = (refusal.error.code(), Some(refusal.message));
+            return Decision::unchanged(UnregisterBrokerResponse { error_code, error_message, ..Default::default() });
+        }
     };
+    let feature = (cluster.witness() == Some(broker_id)).then(|| witness::feature_record(false));
     let cause = Cause::Offline(broker_id);
     let changes = change_partitions(context, Index::Broker(broker_id), |_, partition| {
         partition.has_committed_records(broker_id).then_some(cause)
     });
     let record = UnregisterBrokerRecord { broker_id, broker_epoch: broker.broker_epoch };
     let reply = UnregisterBrokerResponse { error_message: Some(String::new()), ..Default::default() };
-    Decision { records: changes.chain([record.into()]).collect(), reply }
+    Decision { records: changes.chain([record.into()]).chain(feature).collect(), reply }
 }
 
 fn leave_isrs(context: &Context<'_>, broker_id: i32) -> impl Iterator<Item = MetadataRecord> {

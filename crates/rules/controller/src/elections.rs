@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 use protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, MetadataRecord, PartitionChangeRecord};
 
-use crate::partition_change::{Cause, NO_LEADER, TopicRules, change_partitions, is_replicated};
+use crate::partition_change::{Cause, TopicRules, change_partitions, is_replicated};
 use crate::topic_name::NAME_LEN_MAX;
 use crate::{Context, Decision, Refusal};
 
@@ -94,14 +94,14 @@ fn elect_leader(
     let is_preferred = election == Cause::PreferredElection;
     // A partition with one replica keeps its fenced leader, but clients see no leader.
     let is_away = !is_replicated(partition) && !context.image.cluster.is_active(partition.leader);
-    let is_led = partition.leader != NO_LEADER && !is_away;
+    let is_led = partition.leading_broker().is_some() && !is_away;
     if is_led && (!is_preferred || !Index::NonPreferredLeader.contains(partition)) {
         let message = "Leader election not needed for topic partition.";
         return Err(Refusal::new(ErrorCode::ElectionNotNeeded, message));
     }
     let cause = empty_leader(context.image, partition).filter(|_| !is_preferred).map_or(election, Cause::EmptyLeader);
     match TopicRules::new(context, topic).change(partition_id, partition, cause) {
-        Some(change) if change.leader >= 0 => Ok(change),
+        Some(change) if partition.replicas.contains(&change.leader) => Ok(change),
         _ if is_preferred => {
             let message = "The preferred leader was not available.";
             Err(Refusal::new(ErrorCode::PreferredLeaderNotAvailable, message))

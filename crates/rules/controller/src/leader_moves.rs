@@ -102,17 +102,19 @@ fn successor(
     match reason {
         _ if old.leader == NO_LEADER => None,
         MoveReason::LacksRecords => others.find(|id| *id == sender && old.has_committed_records(sender)),
+        _ if !old.replicas.contains(&sender) => None,
         MoveReason::Unreachable => {
             let can_commit = others.clone().count() >= rules.min_insync_replicas().min(old.replicas.len());
             others.find(|id| *id == sender && old.elr.contains(id) && old.isr.len() == 1 && can_commit)
         }
         MoveReason::Unfit => {
-            others.find(|id| old.leader == sender && old.isr.contains(id) && wanted.is_none_or(|wanted| wanted == *id))
+            let is_wanted = |id: i32| old.replicas.contains(&id) && wanted.is_none_or(|wanted| wanted == id);
+            others.find(|id| old.leader == sender && old.isr.contains(id) && is_wanted(*id))
         }
     }
 }
 
 fn online_followers<'a>(image: &'a Image, partition: &'a Partition) -> impl Iterator<Item = i32> + Clone + 'a {
     let is_online = move |id: &i32| *id != partition.leader && image.cluster.is_replica_online(partition, *id);
-    partition.replicas.iter().copied().filter(is_online)
+    image.cluster.replicas_and_witness(partition).filter(is_online)
 }

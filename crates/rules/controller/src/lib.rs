@@ -77,6 +77,7 @@ mod scram_credentials;
 mod sessions;
 mod topic_name;
 mod update_features;
+mod witness;
 
 pub use acls::{create_acls, delete_acls, describe_acls};
 pub use active::{ActiveController, Arrival};
@@ -108,6 +109,7 @@ pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials}
 pub use sessions::HeartbeatConnection;
 pub use topic_name::validate_topic_name;
 pub use update_features::{raises_kraft_version, update_features};
+pub use witness::check_witness;
 
 use config::BrokerConfig;
 use metadata::Image;

@@ -2,6 +2,8 @@
 //!
 //! The high watermark rises only while the ISR has `min.insync.replicas` members. A replica that leaves a smaller ISR therefore has all
 //! committed records. It stays eligible until the ISR is large enough again, or until its broker reports an unclean shutdown.
+//!
+//! A witness can replace the second broker in the ISR. `docs/decisions/witness.md` numbers its rules.
 
 use std::cell::OnceCell;
 
@@ -81,6 +83,9 @@ impl<'a> TopicRules<'a> {
     /// Returns the record that changes a partition, or `None` if the partition stays as it is.
     pub(crate) fn change(&self, number: i32, old: &Partition, cause: Cause<'_>) -> Option<PartitionChangeRecord> {
         let mut new = requested(self.image, old, cause);
+        if has_two_brokers(&new) {
+            new.isr = new.brokers_in_sync().collect();
+        }
         if matches!(cause, Cause::Proposal(..) | Cause::Reassignment(_)) && new.is_reassigning() {
             self.complete_reassignment(&mut new);
         }
@@ -120,18 +125,21 @@ impl<'a> TopicRules<'a> {
             cause => matches!(cause, Cause::EmptyLeader(_)),
         };
         let is_complete = |id: &i32| old.has_committed_records(*id) && !has_lost_records(*id);
+        let candidates = self.image.cluster.replicas_and_witness(new);
+        let is_needed = |id: &i32| new.replicas.contains(id) || !has_two_brokers(new);
         let mut elr: Vec<i32> =
-            new.replicas.iter().copied().filter(|id| is_complete(id) && !new.isr.contains(id)).collect();
+            candidates.filter(|id| is_complete(id) && is_needed(id) && !new.isr.contains(id)).collect();
         elr.sort_unstable();
         if elr.len() == old.elr.len() && contains_all(&old.elr, &elr) { old.elr.clone() } else { elr }
     }
 
     fn has_min_isr(&self, partition: &Partition) -> bool {
         partition.isr.len() >= self.min_insync_replicas().min(partition.replicas.len())
+            && partition.brokers_in_sync().next().is_some()
     }
 
     fn elect(&self, new: &mut Partition, cause: Cause<'_>) {
-        if let Some(leader) = self.clean_leader(new, cause) {
+        if let Some(leader) = self.clean_leader(new, cause).or_else(|| self.witness_leader(new, cause)) {
             new.leader = leader;
             new.elr.retain(|id| *id != leader);
             if new.isr.is_empty() {
@@ -149,12 +157,20 @@ impl<'a> TopicRules<'a> {
         }
     }
 
-    /// Finds a leader with all committed records.
+    /// Finds a broker with all committed records.
     fn clean_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
         let complete = if new.isr.is_empty() { &new.elr } else { &new.isr };
         let preferred = new.replicas.first().filter(|_| cause == Cause::PreferredElection);
-        let mut candidates = preferred.into_iter().chain([&new.leader]).chain(&new.replicas).copied();
+        let current = new.leading_broker();
+        let mut candidates = preferred.into_iter().chain(&current).chain(&new.replicas).copied();
         candidates.find(|id| complete.contains(id) && self.is_available(new, *id, cause))
+    }
+
+    /// Rules 2 and 3: the witness leads until a broker has its records, or until an operator gives them up.
+    fn witness_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
+        let is_complete = |id: &i32| new.isr.is_empty() || new.isr.contains(id);
+        new.witness()
+            .filter(|id| is_complete(id) && self.is_available(new, *id, cause) && cause != Cause::UncleanElection)
     }
 
     /// Finds a leader that may lack committed records. If no replica is known to have them all, the last leader is the best guess.
@@ -180,19 +196,22 @@ impl<'a> TopicRules<'a> {
 
     /// As in Apache Kafka, the last known ELR holds only the last leader. Without the feature, the last member stays in the ISR instead.
     fn remember_last_leader(&self, old: &Partition, new: &mut Partition) {
-        if new.leader != NO_LEADER {
+        if new.leading_broker().is_some() {
             new.last_known_elr.clear();
         } else if new.isr.is_empty() && !self.image.features.elr_enabled() {
             new.isr.clone_from(&old.isr);
-        } else if let ([], [last, ..]) = (&new.isr[..], &old.isr[..]) {
-            new.last_known_elr = vec![if old.leader == NO_LEADER { *last } else { old.leader }];
+        } else if let Some(last) = old.brokers_in_sync().next().filter(|_| new.brokers_in_sync().next().is_none()) {
+            new.last_known_elr = vec![old.leading_broker().unwrap_or(last)];
         }
     }
 
     fn record(&self, partition_id: i32, old: &Partition, new: Partition) -> PartitionChangeRecord {
         let unchanged = PartitionChangeRecord::default();
         let version = self.image.features.metadata_version();
+        // Rule 1: the witness discards its log in the new epoch, in which no earlier fetch counts.
+        let releases_witness = self.image.cluster.witness().is_some() && has_two_brokers(&new) && !has_two_brokers(old);
         let has_new_epoch = new.leader != old.leader
+            || releases_witness
             || !contains_all(&new.replicas, &old.replicas)
             || (version.needs_leader_epoch_for_smaller_isr() && !contains_all(&new.isr, &old.isr));
         let recovery = changed(&old.leader_recovery, new.leader_recovery);
@@ -318,7 +337,8 @@ fn complete_by_election(new: &mut Partition) {
 
 /// An unclean cancellation can remove the last leader while all other replicas are offline. The partition then waits for its first replica.
 fn replace_removed_last_leader(new: &mut Partition) {
-    for awaited in [&mut new.isr, &mut new.last_known_elr] {
+    let isr = (new.leader == NO_LEADER).then_some(&mut new.isr);
+    for awaited in isr.into_iter().chain([&mut new.last_known_elr]) {
         if !contains_all(&new.replicas, awaited) {
             *awaited = Vec::from_iter(new.replicas.first().copied());
         }
@@ -329,8 +349,13 @@ fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
     if !new.directories.is_empty() {
         new.directories = replicas.iter().map(|id| new.directory_of(*id)).collect();
     }
-    new.isr.retain(|id| replicas.contains(id));
+    let witness = new.witness().filter(|_| replicas.len() > 1);
+    new.isr.retain(|id| replicas.contains(id) || witness == Some(*id));
     (new.replicas, new.adding_replicas, new.removing_replicas) = (replicas, Vec::new(), Vec::new());
+}
+
+fn has_two_brokers(partition: &Partition) -> bool {
+    partition.brokers_in_sync().nth(1).is_some()
 }
 
 pub(crate) fn is_replicated(partition: &Partition) -> bool {

@@ -83,6 +83,11 @@ pub(crate) fn check_manual(image: &Image, replicas: &[i32], replication_factor: 
             "The manual partition assignment includes broker {unknown}, but no such broker is registered."
         ));
     }
+    if let Some(witness) = image.cluster.witness().filter(|id| replicas.contains(id)) {
+        return refused(format!(
+            "The manual partition assignment includes node {witness}, but a witness takes no replicas."
+        ));
+    }
     if let Some(cordoned) = sorted.iter().find(|id| !image.cluster.accepts_replicas(**id)) {
         return refused(format!(
             "The manual partition assignment includes broker {cordoned}, but all its log directories are cordoned."

@@ -69,7 +69,7 @@ impl Sessions {
     /// Gives each unfenced broker a full session to find this controller.
     pub(crate) fn new(image: &Image, timeout_ms: i64, now_ms: i64) -> Sessions {
         let mut sessions = Sessions { by_broker: BTreeMap::new(), timeout_ms };
-        for broker in image.cluster.brokers().filter(|broker| !broker.fenced) {
+        for broker in image.cluster.brokers_and_witness().filter(|broker| !broker.fenced) {
             sessions.of(broker.broker_id, broker.broker_epoch).expires_ms = now_ms + timeout_ms;
         }
         sessions
@@ -145,7 +145,7 @@ impl Sessions {
     pub(crate) fn first_to_end<'a>(&self, image: &'a Image) -> Option<&'a RegisterBrokerRecord> {
         image
             .cluster
-            .brokers()
+            .brokers_and_witness()
             .map(AsRef::as_ref)
             .filter(|broker| !broker.fenced)
             .min_by_key(|broker| self.end_ms(broker))
@@ -153,7 +153,7 @@ impl Sessions {
 
     /// Whether all active brokers have applied this offset.
     pub(crate) fn all_applied(&self, image: &Image, offset: i64) -> bool {
-        let mut active = image.cluster.brokers().filter(|broker| image.cluster.is_active(broker.broker_id));
+        let mut active = image.cluster.brokers_and_witness().filter(|broker| image.cluster.is_active(broker.broker_id));
         active.all(|broker| self.get(broker).is_some_and(|session| session.metadata_offset >= offset))
     }
 

@@ -143,6 +143,9 @@ fn decide(
             check_metadata_downgrade(MetadataVersion(current), MetadataVersion(update.level), upgrade_type)?;
         }
         KRAFT_VERSION => return check_kraft_version(update, current).map(|()| None),
+        ELIGIBLE_LEADER_REPLICAS if update.level == 0 && context.image.cluster.witness().is_some() => {
+            return Err(update.refused("The witness of this cluster needs eligible leader replicas."));
+        }
         _ => check_dependencies(proposed, update)?,
     }
     Ok(Some(update.to_record()))
@@ -159,7 +162,7 @@ fn check_support(context: &Context<'_>, update: &Update<'_>) -> Result<(), Refus
     let local = readable_features().find(|(name, ..)| *name == update.feature);
     check(&format!("Local controller {own}"), local.map_or((0, 0), |(_, min, max)| (min, max)))?;
     let cluster = &context.image.cluster;
-    for broker in cluster.brokers() {
+    for broker in cluster.brokers_and_witness() {
         let feature = broker.features.iter().find(|feature| feature.name == update.feature);
         let range = feature.map_or((0, 0), |known| (known.min_supported_version, known.max_supported_version));
         check(&format!("Broker {}", broker.broker_id), range)?;

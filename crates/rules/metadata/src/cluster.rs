@@ -10,24 +10,47 @@ use rpds::RedBlackTreeMapSync;
 
 use protocol::Uuid;
 
-use crate::{ApplyError, DirectoryId, Partition};
+use crate::{ApplyError, DirectoryId, Partition, WITNESS_VERSION};
 
 /// The registered brokers and controllers. Each registration is stored as the record that creates it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Cluster {
     brokers: RedBlackTreeMapSync<i32, Arc<RegisterBrokerRecord>>,
     controllers: RedBlackTreeMapSync<i32, Arc<RegisterControllerRecord>>,
+    witness: Option<i32>,
 }
 
 impl Cluster {
-    /// Returns a broker by id.
+    /// Returns the registration of a broker or of the witness.
     pub fn broker(&self, id: i32) -> Option<&Arc<RegisterBrokerRecord>> {
         self.brokers.get(&id)
     }
 
-    /// Returns all registered brokers ordered by id, including fenced ones.
+    /// Returns all registered brokers ordered by id, including fenced ones. The witness is not among them.
     pub fn brokers(&self) -> impl Iterator<Item = &Arc<RegisterBrokerRecord>> {
+        self.brokers.values().filter(|broker| self.witness != Some(broker.broker_id))
+    }
+
+    /// Returns all nodes that send heartbeats, ordered by id.
+    pub fn brokers_and_witness(&self) -> impl Iterator<Item = &Arc<RegisterBrokerRecord>> {
         self.brokers.values()
+    }
+
+    /// Returns the node id of the registered witness, even if it is fenced.
+    pub fn witness(&self) -> Option<i32> {
+        self.witness
+    }
+
+    /// Returns the nodes that can be in the ISR of a partition, with the witness last. A single replica has no witness.
+    pub fn replicas_and_witness<'a>(&self, partition: &'a Partition) -> impl Iterator<Item = i32> + Clone + use<'a> {
+        partition.replicas.iter().copied().chain(self.witness.filter(|_| partition.replicas.len() > 1))
+    }
+
+    /// Returns the ids of the registered nodes that do not know a feature. A node with both roles can occur twice.
+    pub fn nodes_without(&self, feature: &str) -> impl Iterator<Item = i32> {
+        let brokers = self.brokers.values().filter(move |it| it.features.iter().all(|known| known.name != feature));
+        let controllers = self.controllers().filter(move |it| it.features.iter().all(|known| known.name != feature));
+        brokers.map(|it| it.broker_id).chain(controllers.map(|it| it.controller_id))
     }
 
     /// Whether a broker may lead partitions and be in sync: it is registered, not fenced, and not shutting down.
@@ -66,12 +89,17 @@ impl Cluster {
     }
 
     pub(crate) fn register_broker(&mut self, record: &RegisterBrokerRecord) {
+        self.witness.take_if(|id| *id == record.broker_id);
+        if record.features.iter().any(|feature| feature.name == WITNESS_VERSION && feature.min_supported_version > 0) {
+            self.witness = Some(record.broker_id);
+        }
         self.brokers.insert_mut(record.broker_id, Arc::new(record.clone()));
     }
 
     pub(crate) fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> Result<(), ApplyError> {
         self.expect("UnregisterBrokerRecord", record.broker_id, record.broker_epoch)?;
         self.brokers.remove_mut(&record.broker_id);
+        self.witness.take_if(|id| *id == record.broker_id);
         Ok(())
     }
 

@@ -53,7 +53,16 @@ pub fn needed_metadata_version(feature: &str, level: i16) -> Option<MetadataVers
 const OWN_LEVELS: [(&str, i16, i16); 2] =
     [(KRAFT_VERSION, 0, 1), (METADATA_VERSION, MetadataVersion::MINIMUM.0, MetadataVersion::LATEST.0)];
 
-/// Returns the features that Yeoul supports: name, lowest and highest level.
+/// Level 1 while the cluster has a witness.
+pub const WITNESS_VERSION: &str = "yeoul.witness.version";
+
+/// Adds Yeoul's own features to [`readable_features`]. Only the controller changes their levels. A witness needs level 1 of its feature,
+/// and the controller recognizes it by that.
+pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static str, i16, i16)> {
+    readable_features().chain([(WITNESS_VERSION, is_witness.into(), 1)])
+}
+
+/// Returns Kafka's features that Yeoul supports: name, lowest and highest level.
 pub fn readable_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
     OWN_LEVELS.into_iter().chain(FEATURES.iter().map(|feature| (feature.name, 0, feature.level_max)))
 }
@@ -64,7 +73,7 @@ pub fn readable_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
 /// # Errors
 /// [`ApplyError::UnsupportedLevel`] outside of the readable levels. An unknown feature is readable only at level 0.
 pub fn check_readable(feature: &str, level: i16) -> Result<(), ApplyError> {
-    let known = readable_features().find(|(name, ..)| *name == feature);
+    let known = registered_features(false).find(|(name, ..)| *name == feature);
     let (min, max) = known.map_or((0, 0), |(_, min, max)| (min, max));
     let unsupported = || ApplyError::UnsupportedLevel { feature: feature.to_owned(), level, min, max };
     if (min..=max).contains(&level) { Ok(()) } else { Err(unsupported()) }

@@ -38,7 +38,7 @@ impl LeaderRecovery {
 /// The metadata of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// The brokers with a replica, the preferred leader first.
+    /// The brokers with a replica, the preferred leader first. A witness is never among them, but it can be in `isr`, `elr` and `leader`.
     pub replicas: Vec<i32>,
     /// The log directory of each replica; empty if unknown (`metadata.version` below 3.7-IV2).
     pub directories: Vec<Uuid>,
@@ -113,6 +113,21 @@ impl Partition {
     /// Whether a broker's replica is known to have all committed records: it is in sync or eligible.
     pub fn has_committed_records(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id) || self.elr.contains(&broker_id)
+    }
+
+    /// Returns the ISR without the witness.
+    pub fn brokers_in_sync(&self) -> impl Iterator<Item = i32> {
+        self.isr.iter().copied().filter(|id| self.replicas.contains(id))
+    }
+
+    /// Returns the id of the witness if it is in sync or eligible. It then has committed records that a broker lacks.
+    pub fn witness(&self) -> Option<i32> {
+        self.isr.iter().chain(&self.elr).copied().find(|id| !self.replicas.contains(id))
+    }
+
+    /// Returns the leader, unless there is none or the witness leads. A witness leads only for the returning brokers.
+    pub fn leading_broker(&self) -> Option<i32> {
+        Some(self.leader).filter(|id| self.replicas.contains(id))
     }
 
     /// Returns the log directory of a broker's replica, or [`DirectoryId::MIGRATING`] if it is unknown.

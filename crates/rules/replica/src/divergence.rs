@@ -8,12 +8,13 @@ use crate::{EpochEnd, FetchPosition, LogOffsets};
 /// records from this position. `epoch_end` is the end of `last_fetched_epoch` in the leader's log.
 ///
 /// # Errors
-/// `OFFSET_OUT_OF_RANGE` if the leader cannot compare the logs.
+/// `OFFSET_OUT_OF_RANGE` if the leader cannot compare the logs. `REPLICA_NOT_AVAILABLE` if a witness cannot.
 pub(crate) fn find(
     position: &FetchPosition,
     log: &LogOffsets,
     epoch_end: Option<EpochEnd>,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
+    log.check_can_serve(position)?;
     if position.offset < log.start {
         return Err(ErrorCode::OffsetOutOfRange);
     }
@@ -40,7 +41,7 @@ pub(crate) fn truncation_offset(leader: EpochEnd, local: Option<EpochEnd>, log_e
 mod tests {
     use super::*;
 
-    const LOG: LogOffsets = LogOffsets { start: 2, end: 9, flushed: 9, latest_epoch: Some(5) };
+    const LOG: LogOffsets = LogOffsets { start: 2, end: 9, flushed: 9, latest_epoch: Some(5), first_batch: None };
 
     fn position(offset: i64, last_fetched_epoch: i32) -> FetchPosition {
         FetchPosition { leader_epoch: 5, offset, last_fetched_epoch: Some(last_fetched_epoch), log_start: 0 }

@@ -37,9 +37,9 @@ pub(crate) struct Follower {
     pub(crate) keeps_since_ms: Option<i64>,
     /// Whether the controller can make this follower the leader on its request. Apache Kafka cannot.
     pub(crate) can_move_leader: bool,
-    /// Whether the follower only checks its leader before a new copy. It fetches beyond the end of any log. The leader does not count such a
+    /// Since when the follower only checks its leader before a new copy. It fetches beyond the end of any log. The leader does not count such a
     /// fetch, and answers where the common records end.
-    pub(crate) probes: bool,
+    pub(crate) probes_since_ms: Option<i64>,
     /// Since when the follower refuses records that lack an offset.
     pub(crate) at_gap_since_ms: Option<i64>,
 }
@@ -57,7 +57,7 @@ impl Follower {
             answered_ms: now_ms,
             keeps_since_ms: None,
             can_move_leader: true,
-            probes: false,
+            probes_since_ms: None,
             at_gap_since_ms: None,
         }
     }
@@ -70,7 +70,7 @@ impl Follower {
             FetchAnswer::OutOfRange { log_end, .. } => log_end,
             _ => return false,
         };
-        common_end < high_watermark
+        common_end < high_watermark || log.after_history().is_some_and(|first| common_end <= first.offset)
     }
 
     /// Whether the follower keeps the committed records that its leader lacks.
@@ -87,7 +87,7 @@ impl Follower {
         }
         let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, log.latest_epoch);
         let (log_start, offset) = if self.doubts_start(log) { (0, 0) } else { (log.start, log.end) };
-        let offset = if self.probes { OFFSET_MAX } else { offset };
+        let offset = if self.probes_since_ms.is_some() { OFFSET_MAX } else { offset };
         let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start };
         self.step = Step::Fetching(position);
         Some(Effect::Fetch { leader: self.leader, position, backoff })
@@ -120,10 +120,10 @@ impl Follower {
         self.keeps_since_ms.take_if(|_| matches!(answer, FetchAnswer::Records { .. }));
         match answer {
             _ if !answer.is_possible() => self.continue_fetching(log, true),
-            FetchAnswer::DivergingEpoch { .. } | FetchAnswer::OutOfRange { .. } if self.probes => {
+            FetchAnswer::DivergingEpoch { .. } | FetchAnswer::OutOfRange { .. } if self.probes_since_ms.is_some() => {
                 Some(self.start_anew(log))
             }
-            _ if self.probes => self.continue_fetching(log, true),
+            _ if self.probes_since_ms.is_some() => self.continue_fetching(log, true),
             FetchAnswer::Records { log_start, .. }
             | FetchAnswer::OverlappingRecords { log_start }
             | FetchAnswer::OutOfRange { log_start, .. }
@@ -191,7 +191,7 @@ impl Follower {
     }
 
     pub(crate) fn start_anew(&mut self, log: &LogOffsets) -> Effect {
-        (self.step, self.probes) = (Step::Truncating, false);
+        (self.step, self.probes_since_ms) = (Step::Truncating, None);
         Effect::StartAnew { offset: log.start, leader_epoch: self.leader_epoch }
     }
 

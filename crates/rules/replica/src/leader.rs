@@ -6,6 +6,7 @@ use crate::handover::Handover;
 use crate::isr::Isr;
 use crate::remote_replica::RemoteReplica;
 use crate::slowness::Lateness;
+use crate::witness::JOIN_MS;
 use crate::{Broker, EpochEnd, FollowerFetch, IsrMember, Now, PartitionState, Settings, divergence};
 
 /// The role of the leader.
@@ -19,6 +20,12 @@ pub(crate) struct Leader {
     /// The log end offset at the last input.
     log_end: i64,
     followers: Vec<RemoteReplica>,
+    /// One of the followers, or this leader.
+    witness: Option<i32>,
+    /// Since when the ISR is too small.
+    shortage_since_ms: Option<i64>,
+    /// Whether the shortage is so new that producers wait for the witness, and get no error.
+    pub(crate) awaits_witness: bool,
     pub(crate) isr: Isr,
     /// As in the metadata. 0 while the ISR is newer than the metadata, because a new replica may have become eligible since.
     pub(crate) incomplete_new_replicas: usize,
@@ -41,6 +48,9 @@ impl Leader {
             epoch_start: now.log.end,
             log_end: now.log.end,
             followers: brokers.map(follower).collect(),
+            witness: partition.witness,
+            shortage_since_ms: None,
+            awaits_witness: false,
             isr: Isr::new(partition.isr.clone()),
             incomplete_new_replicas: partition.incomplete_new_replicas,
             lateness: Lateness::default(),
@@ -60,14 +70,15 @@ impl Leader {
     }
 
     /// Replaces the list of replicas, and keeps what is known about those that stay.
-    pub(crate) fn set_replicas(&mut self, replicas: &[Broker]) {
+    pub(crate) fn set_replicas(&mut self, partition: &PartitionState) {
+        self.witness = partition.witness;
         let known = std::mem::take(&mut self.followers);
         let follower = |broker: &Broker| {
             let mut follower = known.iter().find(|follower| follower.broker.id == broker.id).copied();
             follower.iter_mut().for_each(|follower| follower.broker_changed(*broker));
             follower.unwrap_or(RemoteReplica::new(*broker, None))
         };
-        self.followers = replicas.iter().filter(|broker| broker.id != self.broker_id).map(follower).collect();
+        self.followers = partition.replicas.iter().filter(|broker| broker.id != self.broker_id).map(follower).collect();
     }
 
     /// Applies the ISR of newer metadata. A removed follower must fetch again before it can return, because its disk may have failed.
@@ -108,7 +119,7 @@ impl Leader {
 
     /// Starts the clocks of the other followers, if enough in-sync followers have the records below `offset`, for which a producer waits.
     pub(crate) fn note_overdue(&mut self, now: Now, offset: i64, settings: &Settings) {
-        let confirmed = self.in_sync_followers().filter(|follower| follower.end_offset() >= Some(offset)).count();
+        let confirmed = self.in_sync_brokers().filter(|follower| follower.end_offset() >= Some(offset)).count();
         if confirmed + 1 >= self.size_without_slow(settings) {
             // A follower that only catches up delays nobody.
             let is_judged = |follower: &&mut RemoteReplica| {
@@ -126,7 +137,7 @@ impl Leader {
     /// Compares a write of the own disk with the confirmations of the followers, and begins a handover if the disk stays slower.
     pub(crate) fn disk_measured(&mut self, now: Now, write_ms: i64, settings: &Settings) {
         let has_new_records = std::mem::replace(&mut self.measured_end, now.log.end) < now.log.end;
-        let slowest_ms = self.in_sync_followers().map(|follower| follower.confirmation_ms).max();
+        let slowest_ms = self.in_sync_brokers().map(|follower| follower.confirmation_ms).max();
         let Some(slowest_ms) = slowest_ms.filter(|_| has_new_records) else { return };
         if self.lateness.add(now.uptime_ms, write_ms - slowest_ms, settings) {
             self.hand_over(now, None);
@@ -134,7 +145,7 @@ impl Leader {
     }
 
     pub(crate) fn hand_over(&mut self, now: Now, successor: Option<i32>) {
-        if self.isr.committed().len() > 1 && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
+        if self.in_sync_brokers().next().is_some() && self.handover.is_none_or(|last| last.can_repeat(now.uptime_ms)) {
             self.handover = Some(Handover { end_offset: now.log.end, started_ms: now.uptime_ms, successor });
         }
     }
@@ -148,6 +159,23 @@ impl Leader {
 
     fn in_sync_followers(&self) -> impl Iterator<Item = &RemoteReplica> {
         self.followers.iter().filter(|follower| self.isr.committed().contains(&follower.broker.id))
+    }
+
+    fn is_witness(&self, follower: &RemoteReplica) -> bool {
+        self.witness == Some(follower.broker.id)
+    }
+
+    fn in_sync_brokers(&self) -> impl Iterator<Item = &RemoteReplica> {
+        self.in_sync_followers().filter(|follower| !self.is_witness(follower))
+    }
+
+    /// Notes whether the ISR is too small, and whether the witness can still change that in time.
+    pub(crate) fn observe_shortage(&mut self, now: Now, settings: &Settings) {
+        let can_join = |follower: &RemoteReplica| self.is_witness(follower) && follower.broker.may_join_isr();
+        let can_help =
+            self.followers.iter().any(can_join) && self.min_isr(settings) == 2 && self.is_under_min_isr(settings);
+        self.shortage_since_ms = can_help.then(|| self.shortage_since_ms.unwrap_or(now.uptime_ms));
+        self.awaits_witness = self.shortage_since_ms.is_some_and(|since_ms| now.uptime_ms - since_ms < JOIN_MS);
     }
 
     /// Returns the size that the ISR keeps if it removes slow followers. Slowness never leaves the records on a single disk.
@@ -180,7 +208,9 @@ impl Leader {
             // Committed records of earlier epochs may lie above the high watermark that a new leader knows.
             false => follower.can_join(high_watermark.max(self.epoch_start)) && !lags(follower),
         };
-        let caught_up = self.followers.iter().filter(|follower| belongs(follower));
+        let has_broker = self.followers.iter().any(|follower| !self.is_witness(follower) && belongs(follower));
+        let caught_up =
+            self.followers.iter().filter(|follower| belongs(follower) && !(has_broker && self.is_witness(follower)));
         let mut spare = (caught_up.clone().count() + 1).saturating_sub(self.size_without_slow(settings));
         let stays = move |follower: &&RemoteReplica| {
             let leaves = spare > 0 && follower.pace.is_slow(now.uptime_ms);
@@ -202,7 +232,7 @@ impl Leader {
 
     /// Returns the highest offset that all replicas in sync have on disk. `None` while the high watermark must not rise.
     pub(crate) fn high_watermark(&self, now: Now, settings: &Settings) -> Option<i64> {
-        if self.is_under_min_isr(settings) {
+        if self.is_under_min_isr(settings) || self.witness == Some(self.broker_id) {
             return None;
         }
         let mut ends = self.awaited_followers(now, settings).map(RemoteReplica::end_offset);
@@ -219,7 +249,8 @@ impl Leader {
     /// A partition with fewer replicas than `min.insync.replicas` must stay writable while it moves. If all other replicas are in sync, no
     /// eligible replica can fall behind.
     fn min_isr(&self, settings: &Settings) -> usize {
-        settings.min_isr((self.followers.len() + 1).saturating_sub(self.incomplete_new_replicas))
+        let brokers = self.followers.len() + 1 - usize::from(self.witness.is_some());
+        settings.min_isr(brokers.saturating_sub(self.incomplete_new_replicas))
     }
 
     /// Whether the ISR has fewer members than `min.insync.replicas` requires.
@@ -235,7 +266,10 @@ impl Leader {
 
     /// Returns the smallest log start offset of all live replicas. `None` if it is not known yet.
     pub(crate) fn low_watermark(&self, log_start: i64) -> Option<i64> {
-        let mut live = self.followers.iter().filter(|follower| !follower.broker.fenced);
+        let has_log = |follower: &RemoteReplica| {
+            !self.is_witness(follower) || follower.end_offset().is_some() || self.isr.may_contain(follower.broker.id)
+        };
+        let mut live = self.followers.iter().filter(|follower| !follower.broker.fenced && has_log(follower));
         live.try_fold(log_start, |lowest, follower| Some(lowest.min(follower.log_start()?)))
     }
 
@@ -246,12 +280,12 @@ impl Leader {
 
     /// Returns the in-sync followers that have the record at an offset (KIP-392).
     pub(crate) fn followers_with(&self, offset: i64) -> impl Iterator<Item = i32> {
-        let in_sync = |follower: &&RemoteReplica| {
-            follower.broker.may_join_isr() && self.isr.committed().contains(&follower.broker.id)
-        };
         let has_offset = move |follower: &&RemoteReplica| {
             follower.log_start().is_some_and(|start| start <= offset) && follower.end_offset() >= Some(offset)
         };
-        self.followers.iter().filter(in_sync).filter(has_offset).map(|follower| follower.broker.id)
+        self.in_sync_brokers()
+            .filter(|follower| follower.broker.may_join_isr())
+            .filter(has_offset)
+            .map(|follower| follower.broker.id)
     }
 }

@@ -61,6 +61,10 @@
 //! A follower that delays most confirmations leaves the ISR, if `min.insync.replicas` and at least two replicas remain. A leader whose disk is
 //! much slower than its followers hands over. `docs/decisions/bad-machines.md` has the reasons.
 //!
+//! # The witness
+//! While only one broker is in sync, a witness follows it from [`Replica::witness_start`] on, and joins the ISR. [`Witnessed`] tells its shell
+//! when to create and to discard a log. If the last broker fails, the witness leads until a returning broker has its records.
+//!
 //! # Tests
 //! `tests/all/cluster` runs replicas with a simulated network, controller and logs: all schedules of a tiny cluster, and random schedules with
 //! faults (3,000 a second on one core in a debug build).
@@ -83,6 +87,7 @@ mod remote_replica;
 mod replica;
 mod requests;
 mod slowness;
+mod witness;
 
 pub use effect::{Effect, IsrMember, LeaderMove, MoveReason};
 pub use fetch::{FetchAnswer, FetchPosition, FollowerFetch};
@@ -93,3 +98,4 @@ pub use partition::{Broker, PartitionState, Settings};
 pub use probation::Probation;
 pub use quota::{Allowance, Quota};
 pub use replica::Replica;
+pub use witness::{FirstBatch, Witnessed};

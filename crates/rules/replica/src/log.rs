@@ -1,5 +1,7 @@
 //! What a replica knows about its own log.
 
+use crate::FirstBatch;
+
 /// The offsets of the replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LogOffsets {
@@ -11,6 +13,8 @@ pub struct LogOffsets {
     pub flushed: i64,
     /// The newest leader epoch in the log. `None` if the log has no epoch.
     pub latest_epoch: Option<i32>,
+    /// The start of the oldest leader epoch in the log of a witness. `None` on a broker.
+    pub first_batch: Option<FirstBatch>,
 }
 
 impl LogOffsets {

@@ -29,8 +29,10 @@ pub struct PartitionState {
     pub leader_epoch: i32,
     /// Grows with each change of the partition.
     pub partition_epoch: i32,
-    /// The brokers with a replica, including this one.
+    /// The brokers with a replica, including this one and the witness.
     pub replicas: Vec<Broker>,
+    /// The node id of the witness, if the cluster has one.
+    pub witness: Option<i32>,
     /// The broker ids of the in-sync replicas.
     pub isr: Vec<i32>,
     /// The broker ids of the eligible leader replicas: they have all committed records, but are not in sync (KIP-966).

@@ -8,6 +8,7 @@ use crate::follower::Follower;
 use crate::isr::{Isr, Rejection};
 use crate::leader::Leader;
 use crate::new_copy::NewCopy;
+use crate::witness::JOIN_MS;
 use crate::{
     AlteredIsr, Broker, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, LeaderMove, LogOffsets,
     MoveReason, Now, PartitionState, Settings,
@@ -36,8 +37,9 @@ pub struct Replica {
     pub(crate) is_electable: bool,
     /// Whether the ELR in the metadata has members.
     pub(crate) has_elr: bool,
-    /// The number of replicas in the metadata.
+    /// The number of replicas in the metadata, without the witness.
     pub(crate) replica_count: usize,
+    pub(crate) witness: Option<i32>,
     /// Exclusive.
     pub(crate) high_watermark: i64,
     /// The end of the records for whose commit a request has waited.
@@ -64,6 +66,7 @@ impl Replica {
             is_electable: false,
             has_elr: false,
             replica_count: 0,
+            witness: None,
             high_watermark,
             awaited_end: 0,
             role: Role::Idle,
@@ -94,7 +97,8 @@ impl Replica {
         self.is_in_sync = partition.isr.contains(&self.broker_id);
         self.new_copy.take_if(|_| self.is_in_sync);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
-        (self.has_elr, self.replica_count) = (!partition.elr.is_empty(), partition.replicas.len());
+        (self.has_elr, self.witness) = (!partition.elr.is_empty(), partition.witness);
+        self.replica_count = partition.replicas.len() - usize::from(self.witness.is_some());
         self.wants_copy_of.take_if(|leader| partition.leader != Some(*leader) || now.log.is_empty());
         self.role = match std::mem::replace(&mut self.role, Role::Idle) {
             role if partition.leader == Some(self.broker_id) => Role::Leader(self.lead(role, partition, now)),
@@ -109,7 +113,7 @@ impl Replica {
     fn lead(&self, role: Role, partition: &PartitionState, now: Now) -> Leader {
         match role {
             Role::Leader(mut leader) if partition.leader_epoch == self.leader_epoch => {
-                leader.set_replicas(&partition.replicas);
+                leader.set_replicas(partition);
                 leader.incomplete_new_replicas = partition.incomplete_new_replicas;
                 // An answer of the controller has already brought this ISR. Another proposal may be on its way.
                 if partition.partition_epoch > self.partition_epoch {
@@ -126,7 +130,9 @@ impl Replica {
         let has_replica = partition.replicas.iter().any(|broker| broker.id == self.broker_id);
         let Some(leader) = partition.leader.filter(|_| has_replica) else { return Role::Idle };
         let mut follower = Follower::new(leader, partition.leader_epoch, self.is_electable, now.uptime_ms);
-        follower.probes = self.wants_copy_of.is_some() && !self.is_electable;
+        // After its withdrawal, a broker stays eligible until the witness has joined.
+        let has_left = if self.witness.is_some() { !self.is_in_sync } else { !self.is_electable };
+        follower.probes_since_ms = self.wants_copy_of.filter(|_| has_left).map(|_| now.uptime_ms);
         self.effects.extend(follower.continue_fetching(&now.log, false));
         Role::Follower(follower)
     }
@@ -168,7 +174,8 @@ impl Replica {
             }
             Role::Follower(follower) => {
                 let is_silent = now.uptime_ms - follower.answered_ms >= self.settings.replica_lag_time_max_ms;
-                (is_silent && self.is_electable && !self.is_in_sync).then_some(MoveReason::Unreachable)
+                let is_broker = self.witness != Some(self.broker_id);
+                (is_silent && is_broker && self.is_electable && !self.is_in_sync).then_some(MoveReason::Unreachable)
             }
             Role::Idle | Role::Offline => None,
         };
@@ -276,11 +283,17 @@ impl Replica {
             follower.answered_ms = now.uptime_ms;
         }
         let leader_lacks = follower.leader_lacks(&now.log, answer, self.high_watermark);
-        if follower.probes && (leader_lacks || self.is_electable || self.wants_copy_of.is_none()) {
-            (follower.probes, self.wants_copy_of) = (false, None);
-            return self.effects.extend(follower.continue_fetching(&now.log, false));
+        if let Some(since_ms) = follower.probes_since_ms
+            && (leader_lacks || self.is_electable || self.wants_copy_of.is_none())
+        {
+            let awaits_witness = self.witness.is_some() && !self.is_in_sync && now.uptime_ms - since_ms < 5 * JOIN_MS;
+            self.wants_copy_of.take_if(|_| leader_lacks || !awaits_witness);
+            follower.probes_since_ms = self.wants_copy_of.and(Some(since_ms));
+            return self.effects.extend(follower.continue_fetching(&now.log, self.wants_copy_of.is_some()));
         }
-        if leader_lacks && follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) {
+        // A witness never makes a broker delete committed records.
+        let follows_witness = self.witness == Some(follower.leader);
+        if leader_lacks && (follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) || follows_witness) {
             self.effects.extend(follower.continue_fetching(&now.log, true));
             if self.is_electable {
                 self.move_leader(MoveReason::LacksRecords);
@@ -318,6 +331,7 @@ impl Replica {
     fn leader_changed(&mut self, now: Now, remove_lagging: bool) {
         let Role::Leader(leader) = &mut self.role else { return };
         leader.observe_log(now);
+        leader.observe_shortage(now, &self.settings);
         // First the proposal: its members already count for the high watermark.
         if let Some(isr) = leader.isr_to_propose(now, &self.settings, self.high_watermark, remove_lagging) {
             self.last_request += 1;

@@ -61,9 +61,10 @@ impl Replica {
     /// Checks a produce request with acks=all before the append. Other requests need only [`Replica::check_leader`].
     ///
     /// # Errors
-    /// `NOT_ENOUGH_REPLICAS` if the ISR is smaller than `min.insync.replicas`.
+    /// `NOT_ENOUGH_REPLICAS` if the ISR is smaller than `min.insync.replicas`, and no witness is about to join.
     pub fn check_produce(&self) -> Result<(), ErrorCode> {
-        let too_few = self.leader()?.is_under_min_isr(&self.settings);
+        let leader = self.leader()?;
+        let too_few = leader.is_under_min_isr(&self.settings) && !leader.awaits_witness;
         if too_few { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) }
     }
 
@@ -79,7 +80,7 @@ impl Replica {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         // The high watermark cannot rise with too few replicas. Kafka lets the request time out; this error tells the client why.
-        if leader.lost_min_isr(&self.settings) {
+        if leader.lost_min_isr(&self.settings) && !leader.awaits_witness {
             return Err(ErrorCode::NotEnoughReplicasAfterAppend);
         }
         Ok(self.high_watermark >= end_offset)
@@ -141,7 +142,8 @@ impl Replica {
     /// Whether this leader can throttle a follower without delaying producers (KIP-73).
     pub fn is_catching_up(&self, now: Now, follower: i32) -> bool {
         self.leader().is_ok_and(|leader| {
-            leader.awaited_followers(now, &self.settings).all(|awaited| awaited.broker.id != follower)
+            self.witness != Some(follower)
+                && leader.awaited_followers(now, &self.settings).all(|awaited| awaited.broker.id != follower)
         })
     }
 

@@ -7,7 +7,7 @@ use replica::{Broker, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionSt
 static MEMORY: PeakAlloc = PeakAlloc;
 
 fn now(uptime_ms: i64) -> Now {
-    Now { uptime_ms, log: LogOffsets { start: 0, end: 10, flushed: 10, latest_epoch: None } }
+    Now { uptime_ms, log: LogOffsets { start: 0, end: 10, flushed: 10, latest_epoch: None, first_batch: None } }
 }
 
 fn fetch(broker_id: i32) -> FollowerFetch {
@@ -26,6 +26,7 @@ fn main() {
         isr: vec![1, 2, 3],
         elr: Vec::new(),
         incomplete_new_replicas: 0,
+        witness: None,
     };
     let mut leader =
         Replica::new(1, Settings { min_insync_replicas: 2, replica_lag_time_max_ms: 30_000, slow_ms: 500 }, 10);

@@ -87,6 +87,15 @@ impl Network {
         if !node.roles.broker {
             return Ok(());
         }
+        if self.advertised.is_empty() && node.roles.witness {
+            let name = &self.inter_broker_listener;
+            return Err(ConfigError::new(
+                "A witness needs the inter-broker listener, because a returning broker fetches from it.",
+            )
+            .with_hint(format!(
+                "add `{name}://HOST:PORT` to `listeners`, with an address that the brokers can reach"
+            )));
+        }
         if self.advertised.is_empty() {
             return Err(ConfigError::new(
                 "There must be at least one broker advertised listener. Perhaps all listeners appear in \

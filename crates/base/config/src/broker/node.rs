@@ -10,10 +10,12 @@ use crate::listener::parse_host_port;
 /// The roles of a node, from `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Roles {
-    /// Serves clients.
+    /// Registers as a broker. It serves clients, unless it is a witness.
     pub broker: bool,
     /// Votes on the metadata log.
     pub controller: bool,
+    /// Stores new records only while a broker is away. A witness has the other two roles too.
+    pub witness: bool,
 }
 
 /// A voter of the metadata quorum, from `controller.quorum.voters`.
@@ -51,7 +53,7 @@ impl Node {
         let log_dirs = log_dirs(layers);
         let first = log_dirs.first().cloned().unwrap_or_default();
         let node = Node {
-            roles: roles(layers),
+            roles: roles(layers)?,
             rack: layers.get(BROKER_RACK),
             voters: voters(layers)?,
             bootstrap_servers: bootstrap_servers(layers)?,
@@ -71,6 +73,11 @@ impl Node {
             )
             .with_hint(format!("example for a single node: `controller.quorum.voters={}@127.0.0.1:9093`", self.id)));
         }
+        if self.roles.witness && self.log_dirs.len() > 1 {
+            return Err(
+                ConfigError::new("A witness has a single log directory.").with_hint("keep one path in `log.dirs`")
+            );
+        }
         self.check_voters()
     }
 
@@ -81,7 +88,8 @@ impl Node {
         let wrong = match (self.roles.controller, votes) {
             _ if self.voters.is_empty() => return Ok(()),
             (true, false) => {
-                format!("If process.roles contains the 'controller' role, the node id {id} must be")
+                let role = if self.roles.witness { "witness" } else { "controller" };
+                format!("If process.roles contains the '{role}' role, the node id {id} must be")
             }
             (false, true) => {
                 format!("If process.roles contains just the 'broker' role, the node id {id} must not be")
@@ -98,10 +106,17 @@ fn id(layers: &Layers) -> Result<i32, ConfigError> {
     id.ok_or_else(|| ConfigError::new("You must set `node.id` to the same value as `broker.id`."))
 }
 
-fn roles(layers: &Layers) -> Roles {
+fn roles(layers: &Layers) -> Result<Roles, ConfigError> {
     let named = layers.get(PROCESS_ROLES);
     let has = |role: &str| named.iter().any(|name| name == role);
-    Roles { broker: has("broker"), controller: has("controller") }
+    let witness = has("witness");
+    if witness && has("broker") {
+        return Err(ConfigError::new(
+            "A witness cannot be a broker too, because it must survive the loss of each broker.",
+        )
+        .with_hint("set `process.roles=witness`, on a third machine"));
+    }
+    Ok(Roles { broker: has("broker") || witness, controller: has("controller") || witness, witness })
 }
 
 fn log_dirs(layers: &Layers) -> Vec<PathBuf> {

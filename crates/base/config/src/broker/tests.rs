@@ -30,7 +30,7 @@ fn shown(listeners: &[Listener]) -> Vec<String> {
 fn a_node_without_a_file_is_broker_and_controller_on_the_loopback_interface() {
     let (config, notices) = read(&[]);
     assert_eq!(config.node.id, 1);
-    assert_eq!(config.node.roles, Roles { broker: true, controller: true });
+    assert_eq!(config.node.roles, Roles { broker: true, controller: true, witness: false });
     assert_eq!(shown(&config.network.listeners), ["PLAINTEXT://127.0.0.1:9092"]);
     assert_eq!(shown(&config.network.advertised), ["PLAINTEXT://127.0.0.1:9092"]);
     assert_eq!(shown(&config.network.controller_listeners), ["CONTROLLER://127.0.0.1:9093"]);
@@ -103,12 +103,17 @@ const REFUSED: &[(&[&str], &str)] = &[
     ),
     (
         &["process.roles="],
-        "Configuration 'process.roles' must not be empty. Valid values include: [broker, controller]",
+        "Configuration 'process.roles' must not be empty. Valid values include: [broker, controller, witness]",
     ),
     (
         &["process.roles=foo"],
-        "Invalid value foo for configuration process.roles: String must be one of: broker, controller",
+        "Invalid value foo for configuration process.roles: String must be one of: broker, controller, witness",
     ),
+    (
+        &["process.roles=broker,witness"],
+        "A witness cannot be a broker too, because it must survive the loss of each broker.",
+    ),
+    (&["process.roles=witness", "log.dirs=/a,/b"], "A witness has a single log directory."),
     (
         &["process.roles=broker", "listeners=PLAINTEXT://:9092"],
         "If process.roles contains just the 'broker' role, the node id 1 must not be included in the set of voters controller.quorum.voters=Set(1)",

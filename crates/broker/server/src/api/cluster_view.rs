@@ -1,4 +1,4 @@
-//! The brokers and leaders as the clients of one listener see them. Pure.
+//! The brokers and leaders as the clients of one listener see them: without the witness. Pure.
 
 use metadata::{Image, Partition};
 use protocol::ErrorCode;
@@ -14,7 +14,9 @@ pub(super) struct ClusterView<'a> {
 impl<'a> ClusterView<'a> {
     /// Returns the endpoint of a broker that is not fenced.
     pub(super) fn endpoint(self, broker_id: i32) -> Option<&'a BrokerEndpoint> {
-        let broker = self.image.cluster.broker(broker_id).filter(|broker| !broker.fenced)?;
+        let cluster = &self.image.cluster;
+        let broker =
+            cluster.broker(broker_id).filter(|broker| !broker.fenced && cluster.witness() != Some(broker_id))?;
         broker.end_points.iter().find(|endpoint| endpoint.name == self.listener_name)
     }
 
@@ -27,19 +29,20 @@ impl<'a> ClusterView<'a> {
     /// Returns the leader of a partition, or the reason why clients cannot reach it.
     pub(super) fn leader(self, partition: &Partition) -> Result<i32, ErrorCode> {
         // A partition with one replica keeps its fenced leader in the image.
-        if !self.image.cluster.is_active(partition.leader) {
+        if !partition.leading_broker().is_some_and(|id| self.image.cluster.is_active(id)) {
             return Err(ErrorCode::LeaderNotAvailable);
         }
         self.endpoint(partition.leader).map(|_| partition.leader).ok_or(ErrorCode::ListenerNotFound)
     }
 
     /// Returns the in-sync replicas and the eligible leader replicas. A fenced leader counts as eligible, as in Kafka (KIP-966).
-    pub(super) fn isr_and_elr(self, partition: &Partition) -> (&[i32], &[i32]) {
+    pub(super) fn isr_and_elr(self, partition: &Partition) -> (Vec<i32>, Vec<i32>) {
         let is_away = partition.isr == [partition.leader] && !self.image.cluster.is_active(partition.leader);
+        let brokers = |ids: &[i32]| ids.iter().copied().filter(|id| partition.replicas.contains(id)).collect();
         if is_away && self.image.features.elr_enabled() {
-            (&[], &partition.isr)
+            (Vec::new(), brokers(&partition.isr))
         } else {
-            (&partition.isr, &partition.elr)
+            (brokers(&partition.isr), brokers(&partition.elr))
         }
     }
 

@@ -84,7 +84,7 @@ fn find_any(broker: &Broker, call: &Call, topic: (&str, Uuid), number: i32) -> O
     // The publisher ends a leadership before it publishes the image with the new leader.
     let committed = broker.node.quorum.image();
     let partition = topic_in(&committed.image, topic)?.partition(number)?;
-    let (id, epoch) = (partition.leader, partition.leader_epoch);
+    let (id, epoch) = (partition.leading_broker()?, partition.leader_epoch);
     let leader = committed.image.cluster.broker(id).filter(|leader| !leader.fenced)?;
     let endpoint = broker.node.endpoint_of(leader, call.peer.listener)?;
     Some(Leader { id, epoch, host: endpoint.host.clone(), port: endpoint.port.into(), rack: leader.rack.clone() })

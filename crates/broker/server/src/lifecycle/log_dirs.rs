@@ -47,7 +47,28 @@ pub(super) fn open(
         },
     };
     let configured = config.node.log_dirs.iter().map(directory).collect::<Result<_, _>>()?;
-    Ok(Directories::new(configured, metadata))
+    let directories = Directories::new(configured, metadata);
+    let checked = directories.online().try_for_each(|opened| check_kind(opened, config.node.roles.witness));
+    checked.inspect_err(|_| drop(close(&directories, -1))).map(|()| directories)
+}
+
+/// A witness would discard the logs of a broker, and a broker would take the logs of a witness for complete ones.
+fn check_kind(opened: &OpenDirectory, is_witness: bool) -> Result<(), StartError> {
+    if opened.dir.is_of_witness() == is_witness {
+        return Ok(());
+    }
+    let path = opened.dir.path().display();
+    match (opened.partition_count(), is_witness) {
+        (0, _) => Ok(opened.dir.set_of_witness(is_witness)?),
+        (_, true) => Err(StartError::Join(format!(
+            "{path} has the partitions of a broker, and a witness would discard them. Restore process.roles, or give the witness its own \
+             node.id and an empty directory"
+        ))),
+        (_, false) => Err(StartError::Join(format!(
+            "{path} belongs to a witness, and can have records that a broker lacks. Start this node with process.roles=witness, and \
+             change its role only while the brokers are in sync"
+        ))),
+    }
 }
 
 fn open_directory(

@@ -15,9 +15,10 @@ use controller::Assignment;
 use diagnostics::{Fault, ReplicaFault};
 use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
-use metadata::{ConfigResource, Delta, Index, ResourceType, Topic};
+use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
 use protocol::Uuid;
 use quorum::{CommittedImage, MetadataListener, watch};
+use replica::Witnessed;
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -221,6 +222,12 @@ impl Publisher {
             }
         }
         self.replicas.brokers_changed(&committed.image, &delta.changed_brokers);
+        // The witness belongs to all partitions, and its feature ends with its registration.
+        if delta.features_changed
+            || committed.image.cluster.witness().is_some_and(|id| delta.changed_brokers.contains(&id))
+        {
+            self.apply_local_topics(committed);
+        }
         for resource in &delta.changed_configs {
             if resource.resource_type == ResourceType::TOPIC
                 && let Some(topic) = committed.image.topics.by_name(&resource.name)
@@ -250,6 +257,9 @@ impl Publisher {
     /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.
     fn apply_local_topics(&mut self, committed: &CommittedImage) {
         let topics = &committed.image.topics;
+        if self.is_witness() {
+            return topics.iter().for_each(|topic| self.apply_topic(committed, topic));
+        }
         let logs: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.logs()).collect();
         let stored = logs.iter().map(|log| (&*log.id().topic, log.id().partition));
         let assigned = topics.indexed(Index::Broker(self.node_id)).map(|(topic, number, _)| (&*topic.name, number));
@@ -330,20 +340,65 @@ impl Publisher {
         if let Some(coordinators) = self.coordinators_of(&topic.name) {
             coordinators.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
         }
+        let assigned = |&number: &i32| {
+            let known = topic.partition(number)?;
+            Some(Assigned {
+                committed,
+                topic,
+                settings: &settings,
+                number,
+                known,
+                is_new: may_be_new && known.partition_epoch == 0,
+            })
+        };
+        let partitions = numbers.iter().filter_map(assigned);
+        if self.is_witness() {
+            return self.apply_as_witness(partitions);
+        }
         let mut removed = Vec::new();
-        for &number in numbers {
-            let Some(known) = topic.partition(number) else { continue };
-            if !known.replicas.contains(&self.node_id) {
-                removed.extend(self.remove_replica(topic, number));
-                continue;
-            }
-            let is_new = may_be_new && known.partition_epoch == 0;
-            match self.apply_replica(&Assigned { committed, topic, settings: &settings, number, known, is_new }) {
-                Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
-                Err(error) => self.note_unusable(topic, number, is_new, &error),
+        for assigned in partitions {
+            match assigned.known.replicas.contains(&self.node_id) {
+                true => self.apply_or_retry(&assigned),
+                false => removed.extend(self.remove_replica(topic, assigned.number)),
             }
         }
         self.delete_logs(&removed);
+    }
+
+    fn is_witness(&self) -> bool {
+        self.config.load().node.roles.witness
+    }
+
+    /// Discards the logs that the witness no longer needs, and then creates those for the partitions that lack a broker.
+    fn apply_as_witness<'a>(&mut self, partitions: impl Iterator<Item = Assigned<'a>>) {
+        let Some(dir) = self.directories.online().next().map(|only| Arc::clone(&only.dir)) else { return };
+        let (mut discarded, mut replicated) = (Vec::new(), Vec::new());
+        for assigned @ Assigned { committed, topic, settings, number, known, .. } in partitions {
+            let log = dir.log(&TopicPartition::new(Arc::clone(&topic.name), number));
+            let is_registered = committed.image.cluster.witness() == Some(self.node_id);
+            let witnessed = Witnessed {
+                is_electable: known.has_committed_records(self.node_id),
+                brokers_in_sync: known.brokers_in_sync().count(),
+                min_isr: in_sync_min(settings, known),
+                has_begun: is_registered && log.is_some_and(|log| log.role_epoch() == Some(known.leader_epoch)),
+            };
+            if !witnessed.keeps_log() {
+                discarded.extend(self.remove_replica(topic, number).inspect(|log| save_abandoned(&dir, log, known)));
+            }
+            match is_registered && witnessed.replicates() {
+                true => replicated.push(assigned),
+                false => drop(self.end_role(topic, number)),
+            }
+        }
+        self.delete_logs(&discarded);
+        replicated.iter().for_each(|assigned| self.apply_or_retry(assigned));
+    }
+
+    fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
+        match self.apply_replica(assigned) {
+            Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
+            Err(error) => self.note_unusable(topic, number, is_new, &error),
+        }
     }
 
     fn apply_replica(&self, assigned: &Assigned<'_>) -> Result<(), AppendError> {
@@ -391,7 +446,7 @@ impl Publisher {
         replica: Option<Arc<LocalReplica>>,
     ) {
         let Assigned { topic, settings, number, known, .. } = *assigned;
-        let leads = known.leader == self.node_id;
+        let leads = known.leading_broker() == Some(self.node_id);
         let partition = Partition {
             leads,
             topic_id: topic.id,
@@ -460,6 +515,7 @@ impl Publisher {
         let Assigned { topic, settings, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
         let config = log_settings::of_topic(&topic.name, settings, &self.inflated_bytes);
+        let config = if self.is_witness() { log_settings::of_witness(config) } else { config };
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
         let mut former = None;
@@ -501,7 +557,7 @@ impl Publisher {
             }
             made => made,
         }?;
-        if directory.id != assigned {
+        if directory.id != assigned && !self.is_witness() {
             let (topic_id, partition, directory) = (topic.id, number, directory.id);
             self.report(Event::Assigned(Assignment { topic_id, partition, directory }));
         }
@@ -539,7 +595,8 @@ struct Assigned<'a> {
 impl Assigned<'_> {
     /// Whether the other replicas have all committed records, so that this one can start empty.
     fn is_dispensable(&self, node_id: i32) -> bool {
-        !self.known.has_committed_records(node_id) && self.known.isr.len() >= in_sync_min(self.settings, self.known)
+        let (known, is_witness) = (self.known, !self.known.replicas.contains(&node_id));
+        !known.has_committed_records(node_id) && (is_witness || known.isr.len() >= in_sync_min(self.settings, known))
     }
 
     fn missing_records(&self, node_id: i32) -> MissingRecords {
@@ -573,6 +630,22 @@ fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -
         tracing::warn!(%partition, "the log had no topic id, so the broker has set it aside and copies the leader's log");
     }
     Ok(())
+}
+
+/// After an unclean election, the witness can have the last copy of some records.
+fn save_abandoned(dir: &LogDir, log: &Log, known: &metadata::Partition) {
+    let (partition, is_unclean) = (log.id(), known.leader_recovery == LeaderRecovery::Recovering);
+    match if is_unclean { dir.save_before_truncation(log, log.log_start_offset()) } else { Ok(None) } {
+        Ok(Some(dir)) => tracing::error!(
+            %partition, dir = %dir.display(),
+            "an unclean election has given up the records of the witness. This directory keeps them for 7 days. To read them, run \
+             `yeoul dump-log --print-data-log --files FILE` for each .saved file"
+        ),
+        Ok(None) => {}
+        Err(error) => {
+            tracing::error!(%partition, %error, "the witness cannot save the records that an unclean election has given up")
+        }
+    }
 }
 
 /// Deletes the original of a log that has moved.

@@ -133,7 +133,7 @@ impl Server {
         let roles = node.config().node.roles;
         let request = || registration::of_broker(node, membership.incarnation, directories, &listeners.advertised);
         journal_watch::start(&self.log_dirs());
-        if roles.broker && self.is_single_node().await? {
+        if roles.broker && !roles.witness && self.is_single_node().await? {
             // No other broker can register meanwhile, because the controller listeners are not served yet.
             single_node::register(node, directories, &request(), &listeners.advertised_controllers).await?;
         } else {
@@ -151,6 +151,8 @@ impl Server {
         // The first client must already get the certificates of the dynamic settings.
         certificates::follow(node, &broker.security.certificates).await;
         if roles.broker {
+            let checked = controller::check_witness(&node.quorum.image().image, &request());
+            checked.map_err(|refusal| StartError::Registration(refusal.message))?;
             registration::prepare(node, membership.incarnation, directories).await;
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;
@@ -236,7 +238,10 @@ impl Server {
         producer_memory::start(&broker.node, &broker.log_dirs);
         fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);
         replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
-        crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
+        // A check would take the missing history of a witness for a hole.
+        if !broker.node.is_witness() {
+            crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
+        }
         crate::coordinators::groups::start(&broker);
         crate::coordinators::groups::growth::start(&broker);
         transactions::start(&broker);

@@ -52,6 +52,11 @@ impl ConfiguredDirectory {
 }
 
 impl OpenDirectory {
+    /// Returns the number of logs without the metadata log.
+    pub(crate) fn partition_count(&self) -> usize {
+        self.dir.log_count() - usize::from(self.dir.log(&TopicPartition::new(METADATA, 0)).is_some())
+    }
+
     /// Whether the logs reject appends until there is space.
     pub(crate) fn is_full(&self) -> bool {
         self.dir.journal().shortage().is_some()
@@ -227,8 +232,8 @@ impl Directories {
     /// Returns the online directory with the fewest partitions. Cordoned directories are chosen only if all are cordoned.
     fn least_loaded(&self, cordoned: &[Uuid]) -> Option<&OpenDirectory> {
         let open = self.online().filter(|opened| !cordoned.contains(&opened.id));
-        open.min_by_key(|opened| partition_count(opened))
-            .or_else(|| self.online().min_by_key(|opened| partition_count(opened)))
+        open.min_by_key(|opened| opened.partition_count())
+            .or_else(|| self.online().min_by_key(|opened| opened.partition_count()))
     }
 
     /// Returns the other directories that also contain a log of the partition.
@@ -245,9 +250,4 @@ impl Directories {
 fn has_complete_copy(directory: &OpenDirectory, original: Option<&OpenDirectory>, partition: &TopicPartition) -> bool {
     let end = original.and_then(|original| original.dir.log(partition)).map(|log| log.log_end_offset());
     directory.dir.future_log(partition).is_some_and(|copy| end.is_none_or(|end| copy.log_end_offset() >= end))
-}
-
-fn partition_count(opened: &OpenDirectory) -> usize {
-    let has_metadata_log = opened.dir.log(&TopicPartition::new(METADATA, 0)).is_some();
-    opened.dir.log_count() - usize::from(has_metadata_log)
 }

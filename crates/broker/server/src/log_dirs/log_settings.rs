@@ -22,6 +22,17 @@ pub(crate) fn of_topic(name: &str, topic: &TopicConfig, inflated_bytes: &RangeIn
     }
 }
 
+/// Rule 8: a witness flushes each record, and deletes only what its leader has deleted. Nobody reads its deleted files.
+pub(crate) fn of_witness(topic: LogConfig) -> LogConfig {
+    LogConfig {
+        ack_from_memory: false,
+        compacted: false,
+        retention: RetentionRules::KEEP,
+        file_delete_delay_ms: 0,
+        ..topic
+    }
+}
+
 /// Returns the settings of a log directory. All log directories share the memory for tails. `base` has the values that no setting
 /// determines.
 pub(crate) fn of_directory(
@@ -32,16 +43,14 @@ pub(crate) fn of_directory(
 ) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
+    // Retention starts only when the topic's own settings are known.
+    let default = LogConfig { retention: RetentionRules::KEEP, ..of(&TopicConfig::resolve(broker, &Overrides::new())) };
     LogDirOptions {
         journal_bytes_max: broker.logs.journal_bytes_max,
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
         queue_bytes_max: memory.journal_queue_bytes,
         destage,
-        // Retention starts only when the topic's own settings are known.
-        default_config: LogConfig {
-            retention: RetentionRules::KEEP,
-            ..of(&TopicConfig::resolve(broker, &Overrides::new()))
-        },
+        default_config: if broker.node.roles.witness { of_witness(default) } else { default },
         ..base.clone()
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn warn_while_shared(node: Arc<Node>) {
 fn shared(cluster: &Cluster, own_id: i32) -> Option<(i32, &BrokerEndpoint)> {
     let own = &cluster.broker(own_id)?.end_points;
     let is_same = |a: &BrokerEndpoint, b: &BrokerEndpoint| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
-    cluster.brokers().filter(|other| other.broker_id != own_id && !other.fenced).find_map(|other| {
+    cluster.brokers_and_witness().filter(|other| other.broker_id != own_id && !other.fenced).find_map(|other| {
         Some((other.broker_id, own.iter().find(|own| other.end_points.iter().any(|theirs| is_same(own, theirs)))?))
     })
 }

@@ -243,7 +243,10 @@ impl LifecycleShell {
 }
 
 fn broker_states(image: &Image) -> impl Iterator<Item = (i64, bool, bool)> {
-    image.cluster.brokers().map(|broker| (broker.broker_epoch, broker.fenced, broker.in_controlled_shutdown))
+    image
+        .cluster
+        .brokers_and_witness()
+        .map(|broker| (broker.broker_epoch, broker.fenced, broker.in_controlled_shutdown))
 }
 
 fn explain(error: ErrorCode) -> String {

@@ -40,7 +40,7 @@ pub(crate) fn of_broker(
         cluster_id: node.cluster_id.clone(),
         incarnation_id: incarnation.id,
         listeners: advertised.iter().map(endpoint).collect(),
-        features: metadata::readable_features().map(feature).collect(),
+        features: metadata::registered_features(node.is_witness()).map(feature).collect(),
         rack: node.config().node.rack.clone(),
         log_dirs: directories.online_ids(),
         previous_broker_epoch: stored_epoch::previous(directories),
@@ -79,7 +79,7 @@ fn of_controller(incarnation: Incarnation, advertised: &[Listener]) -> Controlle
         controller_id: incarnation.node_id,
         incarnation_id: incarnation.id,
         listeners: controller_endpoints(advertised).into_iter().map(listener).collect(),
-        features: metadata::readable_features().map(feature).collect(),
+        features: metadata::registered_features(false).map(feature).collect(),
         ..Default::default()
     }
 }

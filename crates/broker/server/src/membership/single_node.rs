@@ -15,7 +15,7 @@ pub(crate) fn is_single(node: &Node) -> bool {
     let image = &node.quorum.image().image;
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions());
     node.quorum.is_only_voter()
-        && image.cluster.brokers().all(|known| known.broker_id == node.id)
+        && image.cluster.brokers_and_witness().all(|known| known.broker_id == node.id)
         && partitions.all(|(_, partition)| partition.replicas.len() == 1)
 }
 

@@ -27,7 +27,7 @@ pub(super) fn prepare_registration(directories: &Directories, incarnation: Incar
 pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image: &Image) {
     let Some(own) = incarnation.registration(image) else { return };
     directories.opened().for_each(|opened| opened.dir.set_broker_epoch(own.broker_epoch));
-    if image.cluster.brokers().nth(1).is_some() {
+    if image.cluster.brokers_and_witness().nth(1).is_some() {
         store(directories);
     }
 }

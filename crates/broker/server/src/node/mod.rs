@@ -80,6 +80,11 @@ pub(crate) struct Node {
 }
 
 impl Node {
+    /// Whether this node has `process.roles=witness`.
+    pub(crate) fn is_witness(&self) -> bool {
+        self.config().node.roles.witness
+    }
+
     /// Returns the last metadata image that this broker has applied: its logs exist and its settings are in effect.
     pub(crate) fn published(&self) -> Arc<CommittedImage> {
         self.published.get()

@@ -47,7 +47,7 @@ impl Partitions {
         let sessions_max = node.config().limits.fetch_sessions_max;
         Partitions {
             served: Arc::default(),
-            replicas: Replicas::new(node.id, Arc::clone(&node.host.clock)),
+            replicas: Replicas::new(node),
             scrub: Arc::default(),
             moves: Arc::default(),
             fetch_sessions: Arc::new(FetchSessions::new(sessions_max, Arc::clone(&client_state.fetch_sessions))),

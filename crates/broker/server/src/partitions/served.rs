@@ -17,7 +17,7 @@ use crate::partitions::replication::LocalReplica;
 /// A partition that this broker leads or follows.
 #[derive(Clone)]
 pub(crate) struct Partition {
-    /// A follower serves only the fetches of consumers (KIP-392).
+    /// A follower serves only the fetches of consumers (KIP-392). False on a witness, which serves no client.
     pub(crate) leads: bool,
     /// From the metadata. The log lacks this id if its `partition.metadata` is missing.
     pub(crate) topic_id: Uuid,

@@ -66,6 +66,10 @@ impl Leadership {
         self.current.is_some()
     }
 
+    pub(super) fn epoch(self) -> Option<i32> {
+        self.current.map(|(_, epoch)| epoch)
+    }
+
     pub(super) fn is_follower(self) -> bool {
         self.current.is_some_and(|(role, _)| role == Role::Follower)
     }

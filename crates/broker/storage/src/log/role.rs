@@ -71,6 +71,11 @@ impl Log {
         Ok(())
     }
 
+    /// Returns the leader epoch of the role. `None` if the log has had no role since it was opened.
+    pub fn role_epoch(&self) -> Option<i32> {
+        self.writer.lock().leadership.epoch()
+    }
+
     /// Lets a follower keep its newest batches in memory like a leader, until its leader epoch ends.
     pub fn note_consumer(&self) {
         self.status.set_has_consumers(true);

@@ -35,6 +35,7 @@ mod truncate;
 mod unopened;
 mod usage;
 mod watch;
+mod witness;
 mod work;
 
 use std::path::Path;

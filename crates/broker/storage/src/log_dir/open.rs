@@ -303,7 +303,7 @@ impl LogDir {
             recovery_point,
             has_lost_recovery_point: opening.has_lost_recovery_points || is_outdated,
             log_start,
-            knows_log_start: opening.log_starts.contains_key(&partition) && is_served,
+            knows_log_start: is_served && (has_start || self.context.is_of_witness()),
             clean: opening.clean,
             replay,
         };

@@ -287,7 +287,7 @@ fn the_cleaner_leaves_a_segment_with_a_hole_until_its_repair() {
     let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
     let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));
     let replica = Replica::with(&batches).compacted();
-    let (host, dirs) = (host_at(&replica.disk, 1, NOW_MS), vec![replica.dir.clone()]);
+    let (host, dirs) = (host(&replica.disk, 1), vec![replica.dir.clone()]);
     let cleaner = storage::Cleaner::new(host, dirs, storage::CleanerSettings::default);
     replica.damage(&batches[3], 80..90);
     replica.scan();

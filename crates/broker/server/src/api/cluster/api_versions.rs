@@ -87,10 +87,13 @@ fn supported(broker: &Broker, call: &Call) -> ApiVersionsResponse {
     // `kraft.version` is not in the metadata records. Like all features, it is omitted at level 0.
     let kraft_version = Some(("kraft.version", broker.node.quorum.kraft_version())).filter(|(_, level)| *level > 0);
     let shown = |feature: &(&str, i16, i16)| feature.1 > 0 || call.version >= LEVEL_ZERO_SINCE;
+    // Kafka's tools list Yeoul's own features only while the cluster uses them.
+    let is_used =
+        |(name, ..): &(&str, i16, i16)| !name.starts_with("yeoul.") || committed.image.features.level(name) > 0;
     let apis = rows_on(call.listener).filter(|row| row.advertised).map(|row| advertised(broker, row));
     ApiVersionsResponse {
         api_keys: apis.chain(inspect::advertised(broker, call)).chain(report::advertised(call)).collect(),
-        supported_features: metadata::readable_features().filter(shown).map(feature).collect(),
+        supported_features: metadata::registered_features(false).filter(is_used).filter(shown).map(feature).collect(),
         finalized_features: committed.image.features.iter().chain(kraft_version).map(finalized).collect(),
         finalized_features_epoch: committed.offset - 1,
         ..Default::default()

@@ -122,13 +122,15 @@ impl Target {
         access: &Access,
         request: &FetchRequest,
         key: PartitionKey,
-        requested: RequestedPartition,
+        mut requested: RequestedPartition,
     ) -> Target {
         let is_nearest_allowed = nearest::is_allowed(call, request);
         let found =
-            check_permission(access, request, &key).and_then(|()| find(broker, &key, &requested, is_nearest_allowed));
+            check_permission(access, request, &key).and_then(|()| find(broker, call, request, &key, &requested));
         let noted = match (&found, follower_id(request)) {
-            (Ok(partition), Some(id)) => note_follower(partition, id, request.replica_state.replica_epoch, &requested),
+            (Ok(partition), Some(id)) => {
+                note_follower(partition, id, request.replica_state.replica_epoch, &mut requested)
+            }
             _ => Ok(None),
         };
         let preferred = |partition: &Arc<Partition>| {
@@ -156,11 +158,12 @@ impl Target {
     }
 }
 
+/// Moves the fetch offset of a witness past the history.
 fn note_follower(
     partition: &Partition,
     broker_id: i32,
     broker_epoch: i64,
-    requested: &RequestedPartition,
+    requested: &mut RequestedPartition,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
     let position = FetchPosition {
         leader_epoch: partition.leader_epoch,
@@ -170,11 +173,11 @@ fn note_follower(
     };
     // Without a leader epoch, the request could describe the log of an earlier leader.
     let replica = partition.replica.as_ref().filter(|_| requested.current_leader_epoch >= 0);
-    replica.ok_or(ErrorCode::NotLeaderOrFollower)?.follower_fetched(&FollowerFetch {
-        broker_id,
-        broker_epoch,
-        position,
-    })
+    let (replica, fetch) =
+        (replica.ok_or(ErrorCode::NotLeaderOrFollower)?, FollowerFetch { broker_id, broker_epoch, position });
+    let Some(offset) = replica.witness_start(&fetch) else { return replica.follower_fetched(&fetch) };
+    requested.fetch_offset = offset;
+    Ok(None)
 }
 
 /// A fetch in progress.
@@ -486,16 +489,22 @@ impl Fetch {
 
 fn find(
     broker: &Broker,
+    call: &Call,
+    request: &FetchRequest,
     key @ (topic, number): &PartitionKey,
     requested: &RequestedPartition,
-    is_nearest_allowed: bool,
 ) -> Result<Arc<Partition>, ErrorCode> {
     let led = match topic {
         TopicKey::Name(name) => broker.partition_by_name(name, *number),
         TopicKey::Id(id) => broker.partition_by_id(*id, *number),
     };
     let partition = match led {
-        Err(ErrorCode::NotLeaderOrFollower) if is_nearest_allowed => nearest::follower(broker, key),
+        Err(error @ ErrorCode::NotLeaderOrFollower) if broker.node.is_witness() => {
+            follower_id(request).ok_or(error).and_then(|_| broker.partition_in_any_role(key))
+        }
+        Err(ErrorCode::NotLeaderOrFollower) if nearest::is_allowed(call, request) => {
+            broker.partition_in_any_role(key).inspect(|partition| partition.log.note_consumer())
+        }
         led => led,
     }?;
     partition.check_leader_epoch(requested.current_leader_epoch)?;

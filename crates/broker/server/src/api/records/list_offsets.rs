@@ -15,6 +15,7 @@ use crate::Broker;
 use crate::api::{Call, Handle};
 use crate::network::Started;
 use crate::partitions::Partition;
+use crate::partitions::fetch_sessions::TopicKey;
 
 const READ_COMMITTED: i8 = 1;
 /// The first version with the leader epoch of the record.
@@ -111,7 +112,10 @@ fn find(
     version: i16,
 ) -> Result<ListOffsetsPartitionResponse, ErrorCode> {
     let spec = spec_of(requested.timestamp, version)?;
-    let partition = broker.partition_by_name(topic, requested.partition_index)?;
+    let partition = match up_to == ReadLimit::Acknowledged && broker.node.is_witness() {
+        true => broker.partition_in_any_role(&(TopicKey::Name(topic.into()), requested.partition_index)),
+        false => broker.partition_by_name(topic, requested.partition_index),
+    }?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
     let found = match spec {
         Some(spec) => look_up(&partition, spec, up_to).map_err(|error| known_in(version, error))?,

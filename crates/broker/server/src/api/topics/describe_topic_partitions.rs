@@ -134,8 +134,8 @@ impl<'a> Page<'a> {
             leader_id: self.cluster.leader(known).unwrap_or(-1),
             leader_epoch: known.leader_epoch,
             replica_nodes: known.replicas.clone(),
-            isr_nodes: isr.to_vec(),
-            eligible_leader_replicas: Some(elr.to_vec()),
+            isr_nodes: isr,
+            eligible_leader_replicas: Some(elr),
             last_known_elr: Some(known.last_known_elr.clone()),
             offline_replicas: self.cluster.offline_replicas(known),
             ..Default::default()

@@ -217,7 +217,7 @@ impl View<'_> {
     }
 
     fn partition(&self, partition_index: i32, partition: &Partition) -> MetadataResponsePartition {
-        let (leader, replica_nodes) = (self.cluster.leader(partition), self.listed(&partition.replicas));
+        let (leader, replica_nodes) = (self.cluster.leader(partition), self.listed(partition.replicas.clone()));
         let error = match leader {
             Err(_) if self.version < LISTENER_ERROR_SINCE => ErrorCode::LeaderNotAvailable,
             Err(error) => error,
@@ -235,9 +235,9 @@ impl View<'_> {
         }
     }
 
-    fn listed(&self, replicas: &[i32]) -> Vec<i32> {
+    fn listed(&self, replicas: Vec<i32>) -> Vec<i32> {
         let is_listed = |id: &i32| self.version >= ALL_REPLICAS_SINCE || self.cluster.endpoint(*id).is_some();
-        replicas.iter().copied().filter(is_listed).collect()
+        replicas.into_iter().filter(is_listed).collect()
     }
 }
 

@@ -271,6 +271,9 @@ impl Fetcher {
             }));
         }
         self.add_offset_ranges(&mut answers).await;
+        if let (Some(witness), Some(first), 1..) = (&self.replicas.shared.witness, answers.first(), frame_bytes) {
+            witness.measure(first.replica.directory().dir, frame_bytes).await;
+        }
         answers
     }
 

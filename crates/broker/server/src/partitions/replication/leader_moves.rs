@@ -75,14 +75,18 @@ async fn confirm_unreachable(
 ) -> Vec<(PartitionId, LeaderMove)> {
     let committed = node.quorum.image();
     let partition = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
-    let brokers = moves.iter().filter_map(|(id, _)| partition(*id)).flat_map(|known| known.replicas.iter().copied());
+    let brokers = moves
+        .iter()
+        .filter_map(|(id, _)| partition(*id))
+        .flat_map(|known| committed.image.cluster.replicas_and_witness(known));
     let brokers: BTreeSet<i32> = brokers.filter(|id| *id != node.id).collect();
     let probes = join_all(brokers.into_iter().map(async |id| (id, node.reaches_broker(id, PROBE_TIMEOUT).await)));
     let answers = BTreeMap::from_iter(probes.await);
-    let answers = |id: &&i32| answers.get(id) == Some(&true);
+    let answers = |id: &i32| answers.get(id) == Some(&true);
     moves.retain(|(id, _)| {
         partition(*id).zip(replicas.get(*id)).is_some_and(|(known, replica)| {
-            !answers(&&known.leader) && known.replicas.iter().filter(answers).count() >= replica.peers_needed()
+            let peers = committed.image.cluster.replicas_and_witness(known);
+            !answers(&known.leader) && peers.filter(answers).count() >= replica.peers_needed()
         })
     });
     moves

@@ -11,8 +11,8 @@ use host::threads::Mutex;
 use metadata::Image;
 use protocol::{ErrorCode, Uuid};
 use replica::{
-    AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FollowerFetch, Gap, LogOffsets, Now, PartitionState,
-    Replica, Settings,
+    AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FirstBatch, FollowerFetch, Gap, LogOffsets, Now,
+    PartitionState, Replica, Settings,
 };
 use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
 use tokio::sync::Notify;
@@ -23,6 +23,7 @@ use super::fetcher::FetcherId;
 use super::lanes::{FetcherLink, Lane};
 use super::proposals::Proposal;
 use super::truncations::{Cut, Truncation};
+use super::witness::Witness;
 use super::{PartitionId, Shared};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::internal_topics::is_internal;
@@ -51,7 +52,8 @@ impl Role {
             leader: (known.leader >= 0).then_some(known.leader),
             leader_epoch: known.leader_epoch,
             partition_epoch: known.partition_epoch,
-            replicas: known.replicas.iter().map(|id| broker_in(image, *id)).collect(),
+            replicas: image.cluster.replicas_and_witness(known).map(|id| broker_in(image, id)).collect(),
+            witness: image.cluster.witness(),
             isr: known.isr.clone(),
             elr: known.elr.clone(),
             incomplete_new_replicas: known.incomplete_new_replicas(),
@@ -61,9 +63,11 @@ impl Role {
             replica_lag_time_max_ms: i64::try_from(config.lag_time_max.as_millis()).unwrap_or(i64::MAX),
             slow_ms: i64::try_from(config.slow_delay.as_millis()).unwrap_or(i64::MAX),
         };
-        let is_listed = topic.follower_throttled_replicas.contains(number, node_id);
+        // Producers wait for each copy from or to the witness.
+        let is_between_brokers = known.leading_broker().is_some() && !broker.node.roles.witness;
+        let is_listed = is_between_brokers && topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
-        let throttles_followers = topic.leader_throttled_replicas.contains(number, node_id);
+        let throttles_followers = is_between_brokers && topic.leader_throttled_replicas.contains(number, node_id);
         Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers }
     }
 }
@@ -242,7 +246,9 @@ impl LocalReplica {
         let end = if state.leads { flushed } else { log.log_end_offset() };
         // A truncation on another thread changes the offsets separately.
         let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
-        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch() };
+        let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
+        let first_batch = first_epoch.map(|first| FirstBatch { offset: first.start_offset, epoch: first.epoch });
+        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch(), first_batch };
         Now { uptime_ms: self.shared.clock.uptime_ms(), log }
     }
 
@@ -255,6 +261,10 @@ impl LocalReplica {
                 Effect::Fetch { position, backoff, .. } => {
                     state.failures = state.failures.saturating_add(u32::from(backoff));
                     state.fetcher.iter_mut().for_each(|fetcher| fetcher.fetch(&self.shared, position, state.failures));
+                }
+                Effect::AppendFetched { .. } if self.shared.witness.as_ref().is_some_and(Witness::is_full) => {
+                    self.shared.withdrawals.put(self.id, ());
+                    state.failures = state.failures.saturating_add(1);
                 }
                 Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
                 Effect::Truncate { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::End),
@@ -326,6 +336,10 @@ impl LocalReplica {
             if is_full_leader || rules.wants_to_withdraw() {
                 self.shared.withdrawals.put(self.id, ());
             }
+            if rules.check_produce() == Err(ErrorCode::NotEnoughReplicas) {
+                // Producers may have waited for a witness in vain.
+                self.changed.notify_waiters();
+            }
         });
     }
 
@@ -353,6 +367,12 @@ impl LocalReplica {
         let mut state = self.state.lock();
         match answer {
             FetchAnswer::Records { empty: true, .. } => state.failures = 0,
+            FetchAnswer::Error(ErrorCode::ReplicaNotAvailable) if state.failures == FAILURES_BEFORE_WARNING => {
+                tracing::warn!(
+                    partition = %self.log().id(),
+                    "the witness has only the newest records, and this broker lacks older ones. The partition stays offline: start the other broker"
+                )
+            }
             FetchAnswer::Error(error) if state.failures == FAILURES_BEFORE_WARNING => {
                 tracing::warn!(partition = %self.log().id(), error = error.name(), "the leader rejects the follower's fetches; retrying");
             }
@@ -434,6 +454,11 @@ impl LocalReplica {
             }
             diverging
         })
+    }
+
+    /// See [`Replica::witness_start`].
+    pub(crate) fn witness_start(&self, fetch: &FollowerFetch) -> Option<i64> {
+        fetch.position.last_fetched_epoch.is_none().then(|| self.input(|rules, now| rules.witness_start(now, fetch)))?
     }
 
     /// Gives the partition to another in-sync replica, because the log has a hole.

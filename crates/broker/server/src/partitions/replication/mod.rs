@@ -11,6 +11,7 @@
 //! | `leader_moves` | a task that asks the controller for another leader, if this one lacks records, is unreachable or is slow |
 //! | `faults` | the faults of the replicas, for the console and the metrics |
 //! | `withdrawals` | a task that leaves the ISR while the disk is full, or before a new copy |
+//! | `witness` | stops the appends of a witness before its disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
 //!
@@ -31,6 +32,7 @@ mod move_pace;
 mod proposals;
 mod truncations;
 mod withdrawals;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -51,6 +53,7 @@ pub(crate) use self::local_replica::{LocalReplica, Role};
 use self::move_pace::MovePace;
 use self::proposals::Proposal;
 pub(crate) use self::truncations::complete as complete_truncation;
+use self::witness::Witness;
 use crate::log_dirs::directories::{Directories, OpenDirectory};
 use crate::node::Node;
 use crate::node::inbox::Inbox;
@@ -78,6 +81,8 @@ pub(crate) struct Replicas {
 /// The parts that all replicas share. The inboxes pass effects to the tasks that use the network.
 struct Shared {
     node_id: i32,
+    /// `None` on a broker.
+    witness: Option<Witness>,
     clock: Arc<dyn Clock>,
     fetchers: Mutex<BTreeMap<FetcherId, Arc<FetcherInbox>>>,
     /// The fetchers that have no task yet.
@@ -99,9 +104,12 @@ impl Shared {
 }
 
 impl Replicas {
-    pub(crate) fn new(node_id: i32, clock: Arc<dyn Clock>) -> Arc<Replicas> {
+    pub(crate) fn new(node: &Node) -> Arc<Replicas> {
+        let (node_id, clock) = (node.id, Arc::clone(&node.host.clock));
+        let witness = node.is_witness().then(Witness::default);
         let (fetchers, new_fetchers, proposals, withdrawals, leader_moves) = Default::default();
-        let shared = Arc::new(Shared { node_id, clock, fetchers, new_fetchers, proposals, withdrawals, leader_moves });
+        let shared =
+            Arc::new(Shared { node_id, witness, clock, fetchers, new_fetchers, proposals, withdrawals, leader_moves });
         Arc::new(Replicas {
             by_id: RwLock::default(),
             shared,
@@ -219,6 +227,7 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
         };
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
         let all = replicas.all();
+        replicas.shared.witness.iter().for_each(|witness| witness.note_partitions(all.len()));
         all.iter().for_each(|replica| replica.tick(&write_ms));
         replicas.faults.update(node.id, &all, directories, node.host.clock.uptime_ms());
     }

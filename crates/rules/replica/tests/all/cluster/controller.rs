@@ -23,6 +23,7 @@ impl Controller {
             isr: (0..replicas).collect(),
             elr: Vec::new(),
             incomplete_new_replicas: 0,
+            witness: None,
         };
         Controller { partition, min_insync_replicas, last_broker_epoch: i64::from(replicas) }
     }

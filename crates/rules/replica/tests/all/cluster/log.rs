@@ -32,7 +32,7 @@ impl Log {
 
     pub fn offsets(&self) -> LogOffsets {
         let latest_epoch = self.epochs.last().map(|(epoch, _)| *epoch);
-        LogOffsets { start: self.start, end: self.end(), flushed: self.flushed, latest_epoch }
+        LogOffsets { start: self.start, end: self.end(), flushed: self.flushed, latest_epoch, first_batch: None }
     }
 
     /// Returns the record at an offset. `None` if it is outside the log.

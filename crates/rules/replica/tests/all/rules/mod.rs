@@ -19,7 +19,7 @@ fn now(uptime_ms: i64, end: i64) -> Now {
 }
 
 fn log(start: i64, end: i64, flushed: i64) -> LogOffsets {
-    LogOffsets { start, end, flushed, latest_epoch: Some(5) }
+    LogOffsets { start, end, flushed, latest_epoch: Some(5), first_batch: None }
 }
 
 fn broker(id: i32) -> Broker {
@@ -37,6 +37,7 @@ fn partition(isr: &[i32]) -> PartitionState {
         isr: isr.to_vec(),
         elr: Vec::new(),
         incomplete_new_replicas: 0,
+        witness: None,
     }
 }
 

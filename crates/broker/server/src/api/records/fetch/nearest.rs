@@ -1,15 +1,12 @@
 //! Lets consumers read from the nearest replica (KIP-392). The leader names a follower in the consumer's rack instead of sending records.
 
-use std::sync::Arc;
-
 use config::ReplicaSelector;
-use protocol::ErrorCode;
 use protocol::messages::FetchRequest;
 
 use crate::Broker;
 use crate::api::Call;
 use crate::partitions::Partition;
-use crate::partitions::fetch_sessions::{PartitionKey, TopicKey, follower_id};
+use crate::partitions::fetch_sessions::follower_id;
 
 /// The first version of Fetch with the consumer's rack.
 const RACKS_SINCE: i16 = 11;
@@ -17,16 +14,6 @@ const RACKS_SINCE: i16 = 11;
 /// Whether a follower may answer this request. As in Kafka, this does not depend on `replica.selector.class`.
 pub(super) fn is_allowed(call: &Call, request: &FetchRequest) -> bool {
     call.version >= RACKS_SINCE && follower_id(request).is_none()
-}
-
-/// Returns a partition that this broker follows, and notes that it has a consumer.
-pub(super) fn follower(broker: &Broker, (topic, number): &PartitionKey) -> Result<Arc<Partition>, ErrorCode> {
-    let topic_id = match topic {
-        TopicKey::Name(name) => broker.node.published().image.topics.by_name(name).map(|topic| topic.id),
-        TopicKey::Id(id) => Some(*id),
-    };
-    let partition = topic_id.and_then(|id| broker.partitions.served.in_any_role(id, *number));
-    partition.inspect(|partition| partition.log.note_consumer()).ok_or(ErrorCode::NotLeaderOrFollower)
 }
 
 /// Returns the follower from which a consumer in this rack should read an offset. `None` if this broker should serve the consumer.

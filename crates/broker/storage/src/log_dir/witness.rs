@@ -1,0 +1,45 @@
+//! The log directory of a witness. Its logs lack their history, so their first segments do not show where they start.
+
+use host::OpenMode;
+
+use super::{Context, LogDir, overhead_bytes};
+use crate::StorageError;
+
+/// An empty file that marks the directory.
+const MARK: &str = "yeoul.witness";
+
+impl Context {
+    pub(super) fn is_of_witness(&self) -> bool {
+        self.host.disk.exists(&self.dir.join(MARK))
+    }
+}
+
+impl LogDir {
+    /// Whether a witness has written the logs. Blocks on disk I/O.
+    pub fn is_of_witness(&self) -> bool {
+        self.context.is_of_witness()
+    }
+
+    /// Changes [`is_of_witness`](LogDir::is_of_witness) durably. The directory must have no partitions. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub fn set_of_witness(&self, is_of_witness: bool) -> Result<(), StorageError> {
+        let (disk, path) = (&self.context.host.disk, self.context.dir.join(MARK));
+        let changed =
+            if is_of_witness { disk.open(&path, OpenMode::ReadWrite).map(drop) } else { disk.remove_file(&path) };
+        changed.and_then(|()| disk.sync_dir(&self.context.dir)).map_err(|source| StorageError::io(&path, source))
+    }
+
+    /// Returns the bytes that a witness can still use for records. The rest lets the journal grow and empty, so that the node keeps its
+    /// vote. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Those of [`space`](LogDir::space).
+    pub fn witness_room_bytes(&self) -> Result<u64, StorageError> {
+        let space = self.space()?;
+        Ok(space
+            .usable_bytes
+            .saturating_sub(2 * overhead_bytes(space.total_bytes, self.context.options.journal_bytes_max)))
+    }
+}

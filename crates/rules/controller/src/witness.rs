@@ -1,0 +1,78 @@
+//! The membership of a witness. `partition_change` has its rules for partitions, and `docs/decisions/witness.md` the reasons.
+
+use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
+use protocol::ErrorCode;
+use protocol::messages::{BrokerRegistrationRequest, FeatureLevelRecord, MetadataRecord};
+
+use crate::Refusal;
+
+pub(crate) const ONLY_YEOUL: &str =
+    "This cluster has a witness, which Apache Kafka does not support (yeoul.witness.version). Run Yeoul on this node.";
+
+/// Whether a witness has sent this request: only a witness needs the feature.
+pub(crate) fn is_witness(request: &BrokerRegistrationRequest) -> bool {
+    request.features.iter().any(|feature| feature.name == WITNESS_VERSION && feature.min_supported_version > 0)
+}
+
+/// Checks that a registration fits to the witness of the cluster. The response has no message, so a rejected node calls this too.
+///
+/// # Errors
+/// INVALID_REGISTRATION, or UNSUPPORTED_VERSION for Apache Kafka. The message has the remedy.
+pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Result<(), Refusal> {
+    let id = request.broker_id;
+    if image.cluster.witness().is_some() && request.features.iter().all(|feature| feature.name != WITNESS_VERSION) {
+        return Err(Refusal::new(ErrorCode::UnsupportedVersion, ONLY_YEOUL));
+    }
+    let unregister = |id| format!("run `yeoul cluster unregister --bootstrap-server BROKER --id {id}`");
+    let is_broker = || image.cluster.broker(id).is_some() || image.topics.indexed(Index::Broker(id)).next().is_some();
+    let obstacle = match (is_witness(request), image.cluster.witness()) {
+        (false, Some(witness)) if witness == id => Some(format!(
+            "Node {id} is the witness of this cluster. Start it with process.roles=witness. To make it a broker, first {}.",
+            unregister(id)
+        )),
+        (true, Some(other)) if other != id => Some(format!(
+            "Node {other} is already the witness, and a cluster has only one. To replace it, stop it and {}.",
+            unregister(other)
+        )),
+        (true, None) if is_broker() => Some(format!(
+            "Node {id} is a broker, and a witness would discard its records. Restore its process.roles. To make it a witness, move \
+             its replicas to other brokers, stop it and {}.",
+            unregister(id)
+        )),
+        (true, None) => obstacle_in_cluster(image, id),
+        _ => None,
+    };
+    obstacle.map_or(Ok(()), |message| Err(Refusal::new(ErrorCode::InvalidRegistration, message)))
+}
+
+fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {
+    if let Some(other) = image.cluster.nodes_without(WITNESS_VERSION).find(|id| *id != witness) {
+        return Some(format!(
+            "Node {other} runs Apache Kafka or an older Yeoul, which cannot work with a witness. Start that node with this version \
+             of Yeoul first."
+        ));
+    }
+    (!image.features.elr_enabled()).then(|| {
+        format!(
+            "A witness needs eligible leader replicas. Run `yeoul features --bootstrap-server BROKER upgrade --feature \
+             {ELIGIBLE_LEADER_REPLICAS}=1`."
+        )
+    })
+}
+
+/// A witness that is in sync or eligible has the second copy of some records.
+pub(crate) fn check_unregistration(image: &Image, id: i32) -> Result<(), Refusal> {
+    let held = image.topics.indexed(Index::Broker(id)).next().filter(|_| image.cluster.witness() == Some(id));
+    let Some((topic, number, _)) = held else { return Ok(()) };
+    let message = format!(
+        "Node {id} is the witness, and has records that a broker lacks, such as those of {}-{number}. Start all brokers, and wait \
+         until they are in sync.",
+        topic.name
+    );
+    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+}
+
+/// The feature is enabled while a witness is registered. It keeps out the nodes that would take the witness for a broker.
+pub(crate) fn feature_record(has_witness: bool) -> MetadataRecord {
+    FeatureLevelRecord { name: WITNESS_VERSION.to_owned(), feature_level: has_witness.into() }.into()
+}

@@ -1,0 +1,73 @@
+//! The witness: a node that stores the new records of a partition while only one broker is in sync. `docs/decisions/witness.md` numbers
+//! its rules.
+//!
+//! The log of a witness has the log start offset of its leader. A gap replaces the history, and ends at the [`FirstBatch`].
+
+use protocol::ErrorCode;
+
+use crate::replica::Role;
+use crate::{FetchPosition, FollowerFetch, LogOffsets, Now, Replica};
+
+/// A leader holds `acks=all` for this time while its witness joins, and then until the next tick.
+pub(crate) const JOIN_MS: i64 = 1_000;
+
+/// The oldest batch in the log of a witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct FirstBatch {
+    /// Its base offset, or the log start offset if that is larger.
+    pub offset: i64,
+    /// Its leader epoch.
+    pub epoch: i32,
+}
+
+impl LogOffsets {
+    /// Returns the first batch if the history before it is missing. The leader had committed this batch when it sent it.
+    pub(crate) fn after_history(&self) -> Option<FirstBatch> {
+        self.first_batch.filter(|first| first.offset > self.start)
+    }
+
+    /// Rule 7: a witness can neither send nor compare the history. Any other answer would make the follower delete or skip records.
+    pub(crate) fn check_can_serve(&self, position: &FetchPosition) -> Result<(), ErrorCode> {
+        let has =
+            |first: FirstBatch| position.offset > first.offset && position.last_fetched_epoch >= Some(first.epoch);
+        if self.after_history().is_none_or(has) { Ok(()) } else { Err(ErrorCode::ReplicaNotAvailable) }
+    }
+}
+
+/// A partition as the witness sees it in new metadata.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Witnessed {
+    /// Whether the ISR or the ELR contains the witness.
+    pub is_electable: bool,
+    /// The size of the ISR without the witness.
+    pub brokers_in_sync: usize,
+    /// `min.insync.replicas`, but at most the number of replicas.
+    pub min_isr: usize,
+    /// Whether this process has used its log in the current leader epoch.
+    pub has_begun: bool,
+}
+
+impl Witnessed {
+    /// Rule 5. Within a leader epoch, an earlier fetch can still bring the witness into the ISR.
+    pub fn keeps_log(self) -> bool {
+        self.is_electable || self.has_begun
+    }
+
+    /// Rule 4: whether the witness follows or leads. It starts with an empty log unless it [keeps](Witnessed::keeps_log) one.
+    pub fn replicates(self) -> bool {
+        self.is_electable || (self.brokers_in_sync == 1 && (self.min_isr == 2 || self.has_begun))
+    }
+}
+
+impl Replica {
+    /// Returns the offset from which this leader answers a witness with an empty log: the last committed one. The absent broker has that
+    /// batch too. The shell passes only other fetches to [`Replica::follower_fetched`].
+    pub fn witness_start(&self, now: Now, fetch: &FollowerFetch) -> Option<i64> {
+        let FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start } = fetch.position;
+        let is_empty = last_fetched_epoch.is_none() && offset == log_start;
+        let leads = matches!(self.role, Role::Leader(_)) && leader_epoch == self.leader_epoch;
+        let last = self.high_watermark - 1;
+        (leads && self.witness == Some(fetch.broker_id) && is_empty && last > offset && last >= now.log.start)
+            .then_some(last)
+    }
+}
