@@ -7,6 +7,7 @@
         cluster.wait_until_in_sync()
 
 `Cluster(home, [CONTROLLER, BROKER, BROKER], ["apache-kafka", "yeoul", "yeoul"])` has other roles and kinds.
+`Cluster(home, WITH_WITNESS)` has two brokers and a witness, which is in `controllers` but not in `brokers`.
 """
 
 import contextlib
@@ -23,7 +24,8 @@ from tests.harness.broker import START_SECONDS_MAX, TEST_JVM, Broker, default_ki
 from tests.harness.checks import Failure, check, wait_until
 from tests.harness.schema import errors
 
-BROKER, CONTROLLER, COMBINED = "broker", "controller", "broker,controller"
+BROKER, CONTROLLER, COMBINED, WITNESS = "broker", "controller", "broker,controller", "witness"
+WITH_WITNESS = (COMBINED, COMBINED, WITNESS)
 SECONDS_MAX = 90
 METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
 ASSIGNED_PORTS, PORTS_LOCK = set(), threading.Lock()
@@ -67,22 +69,23 @@ class Node(Broker):
         """Kafka's defaults, except for replication and smaller internal topics."""
         listeners = {BROKER: f"PLAINTEXT://{self.bootstrap}", CONTROLLER: f"CONTROLLER://{self.host}:{self.controller_port}"}
         replicas = min(3, len(self.cluster.brokers))
+        in_sync_min = min(2, replicas) if self.cluster.witness else max(1, replicas - 1)
         return {
             "process.roles": self.roles,
             "node.id": self.id,
             "controller.quorum.voters": ",".join(f"{node.id}@{node.host}:{node.controller_port}" for node in self.cluster.controllers),
-            "listeners": ",".join(listeners[role] for role in self.roles.split(",")),
+            "listeners": ",".join(listeners[role] for role in self.roles.replace(WITNESS, COMBINED).split(",")),
             "controller.listener.names": "CONTROLLER",
             "log.dirs": self.data,
             "default.replication.factor": replicas,
-            "min.insync.replicas": max(1, replicas - 1),
+            "min.insync.replicas": in_sync_min,
             "offsets.topic.replication.factor": replicas,
             "offsets.topic.num.partitions": 5,
             "transaction.state.log.replication.factor": replicas,
-            "transaction.state.log.min.isr": max(1, replicas - 1),
+            "transaction.state.log.min.isr": in_sync_min,
             "transaction.state.log.num.partitions": 5,
             "share.coordinator.state.topic.replication.factor": replicas,
-            "share.coordinator.state.topic.min.isr": max(1, replicas - 1),
+            "share.coordinator.state.topic.min.isr": in_sync_min,
             "share.coordinator.state.topic.num.partitions": 5,
             "group.initial.rebalance.delay.ms": 0,
             **self.cluster.properties,
@@ -135,7 +138,9 @@ class Node(Broker):
             return None
 
     def answers(self):
-        """Whether a broker lists itself, or a controller responds."""
+        """Whether a broker lists itself, or a controller responds. A witness serves its inter-broker listener once it is unfenced."""
+        if self.roles == WITNESS:
+            return self.probe("ApiVersions", 0, {})
         return self.id in self.broker_ids() if BROKER in self.roles else self.probe("ApiVersions", 0, {}, CONTROLLER)
 
     def broker_ids(self):
@@ -168,7 +173,7 @@ class Cluster:
         kinds = kinds or [default_kind()] * len(roles)
         self.nodes = [self.node_class(self, node_id, *pair) for node_id, pair in enumerate(zip(roles, kinds, strict=True), 1)]
         self.brokers = [node for node in self.nodes if BROKER in node.roles]
-        self.controllers = [node for node in self.nodes if CONTROLLER in node.roles]
+        self.controllers = [node for node in self.nodes if node.roles != BROKER]
 
     def __getitem__(self, node_id):
         check(1 <= node_id <= len(self.nodes), f"the cluster has no node {node_id}")
@@ -178,6 +183,11 @@ class Cluster:
     def bootstrap(self):
         """The value of `bootstrap.servers`."""
         return ",".join(node.bootstrap for node in self.brokers)
+
+    @property
+    def witness(self):
+        """The first node with that role, or None."""
+        return next((node for node in self.nodes if node.roles == WITNESS), None)
 
     def running_brokers(self):
         """The brokers that are neither down nor paused. Fails if any node has exited by itself."""
@@ -207,7 +217,7 @@ class Cluster:
         node.format_flags, node.extra = self.nodes[-1].format_flags, extra or {}
         self.nodes.append(node)
         for role, nodes in ((BROKER, self.brokers), (CONTROLLER, self.controllers)):
-            if role in roles:
+            if role in roles.replace(WITNESS, CONTROLLER):
                 nodes.append(node)
         return node
 
