@@ -16,14 +16,14 @@ const SLOW: DiskSpeed = DiskSpeed { flush: Duration::from_millis(400), write_byt
 const QUICK: DiskSpeed = DiskSpeed { flush: Duration::from_millis(1), write_bytes_per_second: None };
 
 /// Prints the log if `RUST_LOG` is set.
-fn scenario(layout: Layout, faults: impl FnOnce(&mut Cluster<'_>)) {
+pub fn scenario(layout: Layout, faults: impl FnOnce(&mut Cluster<'_>)) {
     let run = || drop(simulate_faults(1, layout, &[], faults));
     if std::env::var_os("RUST_LOG").is_some() { crate::log::print_during(run) } else { run() }
 }
 
 impl Cluster<'_> {
     /// Lets the cluster start with quick disks, and returns the index of the busy partition's leader.
-    fn warm_up(&mut self) -> usize {
+    pub(super) fn warm_up(&mut self) -> usize {
         self.nodes.iter().for_each(|node| node.disk.set_speed(QUICK));
         self.wait_for_first_record();
         self.run_for(Duration::from_secs(1));

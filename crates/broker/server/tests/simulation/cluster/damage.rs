@@ -51,7 +51,7 @@ impl Cluster<'_> {
         }
     }
 
-    /// Damages a batch that two other nodes have too, and waits until the node has repaired it. That counts as the loss of a disk, because
+    /// Damages a batch that the other replicas have too, and waits until the node has repaired it. That counts as the loss of a disk, because
     /// a start can truncate the log there.
     pub(super) fn rot_batch(&mut self, index: usize) {
         let candidates = self.replicated_batches(index);
@@ -82,7 +82,7 @@ impl Cluster<'_> {
         self.clients.events.add(Event::RepairedBatch);
     }
 
-    /// Returns the batches of a node that are in three files, with their paths and positions. A move can leave a compacted log without the
+    /// Returns the batches of a node that all replicas have, with their paths and positions. A move can leave a compacted log without the
     /// spare replica that a new copy needs.
     fn replicated_batches(&self, index: usize) -> Vec<(PathBuf, usize, Vec<u8>)> {
         let moves = self.layout.changes.moves_replicas;
@@ -93,7 +93,7 @@ impl Cluster<'_> {
             let is_wanted =
                 |path: &PathBuf| topics.iter().any(|topic| path.to_string_lossy().contains(&format!("/{topic}-0/")));
             let mut found = Vec::new();
-            for path in segments(node).filter(is_wanted) {
+            for path in segments(node).filter(is_wanted).filter(|_| self.layout.witness != Some(node.id)) {
                 let mut position = 0;
                 for batch in batches(&read(node, &path).unwrap_or_default()) {
                     found.extend((batch.len() > HEADER_BYTES).then(|| (path.clone(), position, batch.to_vec())));
@@ -104,7 +104,7 @@ impl Cluster<'_> {
         };
         let all = Vec::from_iter(self.nodes.iter().map(of_node));
         let copies = |batch| all.iter().filter(|own| own.iter().any(|(_, _, other)| other == batch)).count();
-        all[index].iter().filter(|(_, _, batch)| copies(batch) >= 3).cloned().collect()
+        all[index].iter().filter(|(_, _, batch)| copies(batch) >= self.layout.replicas()).cloned().collect()
     }
 
     fn restart_often(&mut self, index: usize) {

@@ -54,6 +54,7 @@ pub enum Event {
     RepairedBatch,
     HangingDisk,
     RestoredSnapshot,
+    WritesOnWitness,
     ReadFromFollower,
 }
 

@@ -10,7 +10,8 @@ use tracing::info;
 
 use super::Cluster;
 use super::events::Event;
-use super::features::{Feature, Features};
+use super::features::Feature;
+use super::layout::Layout;
 use super::node::Node;
 use crate::clients::TOPIC;
 
@@ -46,6 +47,8 @@ pub enum Fault {
     RestoredSnapshot,
     /// The replicas of the topic with unclean elections are down one after the other.
     AlternatingReplicas,
+    /// The two brokers beside a witness fail one after the other.
+    Relay,
 }
 
 /// The faults with their relative frequencies.
@@ -77,10 +80,13 @@ const FAULTS: [(Fault, usize); 24] = [
 ];
 
 /// Returns the faults of a run, each as often as its frequency. A run lacks half of the kinds, so that the others repeat and meet.
-pub fn choose_faults(random: &SeededRandom, features: &Features) -> Vec<Fault> {
+pub fn choose_faults(random: &SeededRandom, layout: &Layout) -> Vec<Fault> {
     let chosen = FAULTS.into_iter().filter(|_| random.below(2) == 0);
-    let alternations = features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
-    let faults = chosen.chain(alternations).flat_map(|(fault, frequency)| vec![fault; frequency]);
+    let alternations = layout.features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
+    let faults = chosen
+        .chain(alternations)
+        .chain(layout.witness.map(|_| (Fault::Relay, 8)))
+        .flat_map(|(fault, frequency)| vec![fault; frequency]);
     faults.chain([Fault::Kill]).collect()
 }
 
@@ -140,6 +146,7 @@ impl Cluster<'_> {
             Fault::DamagedSegment => self.damage_segment(index, duration),
             Fault::RottenBatch => self.rot_batch(index),
             Fault::AlternatingReplicas => return self.alternate_replicas(),
+            Fault::Relay => return self.relay(),
         }
         until
     }

@@ -13,7 +13,6 @@ use crate::world;
 
 pub const BROKER_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
-const REPLICAS: usize = 3;
 /// A quorum needs this number of voters to survive the loss of a disk.
 const VOTERS_MIN: i32 = 3;
 /// The node ids of the controllers and of the brokers.
@@ -21,7 +20,6 @@ const ROLES: [(RangeInclusive<i32>, RangeInclusive<i32>); 6] =
     [(1..=3, 1..=3), (1..=3, 1..=3), (1..=3, 1..=4), (1..=1, 2..=4), (1..=3, 3..=5), (1..=5, 1..=5)];
 const SETTINGS: &[(&str, &str)] = &[
     ("controller.listener.names", "CONTROLLER"),
-    ("default.replication.factor", "3"),
     ("min.insync.replicas", "2"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
@@ -76,6 +74,8 @@ pub struct Layout {
     /// The initial voters.
     controllers: RangeInclusive<i32>,
     pub brokers: RangeInclusive<i32>,
+    /// One of the initial voters.
+    pub witness: Option<i32>,
     /// Whether the voters are in the metadata log (KIP-853) and not in the settings.
     has_logged_voters: bool,
     snapshot_bytes: u64,
@@ -84,20 +84,38 @@ pub struct Layout {
 }
 
 impl Layout {
-    pub fn new(random: &SeededRandom) -> Layout {
+    pub fn new(random: &SeededRandom, has_witness: bool) -> Layout {
         let (controllers, brokers) = ROLES[random.below(ROLES.len() as u64) as usize].clone();
         let (features, has_logged_voters) = (Features::new(random), random.below(2) == 0);
         // The check of unclean elections reads the whole metadata log.
         let has_snapshots = !features.has(Feature::UncleanElections) && random.below(5) < 2;
         let snapshot_bytes = if has_snapshots { 1_000 } else { 1 << 20 };
-        let layout = Layout { has_logged_voters, snapshot_bytes, features, ..Layout::of(controllers, brokers) };
+        let roles = if has_witness { Layout::with_witness() } else { Layout::of(controllers, brokers) };
+        let layout = Layout { has_logged_voters, snapshot_bytes, features, ..roles };
         if random.below(3) == 0 { layout } else { layout.with_changes(random) }
     }
 
     /// Returns a layout with voters in the settings, and without changes or features.
     pub fn of(controllers: RangeInclusive<i32>, brokers: RangeInclusive<i32>) -> Layout {
         let (changes, features) = Default::default();
-        Layout { controllers, brokers, has_logged_voters: false, snapshot_bytes: 1 << 20, changes, features }
+        Layout {
+            controllers,
+            brokers,
+            witness: None,
+            has_logged_voters: false,
+            snapshot_bytes: 1 << 20,
+            changes,
+            features,
+        }
+    }
+
+    pub fn with_witness() -> Layout {
+        Layout { witness: Some(1), ..Layout::of(1..=3, 2..=3) }
+    }
+
+    /// Returns the replication factor of new topics.
+    pub fn replicas(&self) -> usize {
+        if self.witness.is_some() { 2 } else { 3 }
     }
 
     fn with_changes(mut self, random: &SeededRandom) -> Layout {
@@ -108,7 +126,7 @@ impl Layout {
         self.brokers = first..=joining.unwrap_or(last);
         let id = last - random.below(2) as i32;
         let can_leave =
-            self.brokers.clone().count() > REPLICAS && (!self.is_controller(id) || self.is_removable_voter(id));
+            self.brokers.clone().count() > self.replicas() && (!self.is_controller(id) || self.is_removable_voter(id));
         self.changes.leaving = can_leave.then_some(id);
         self
     }
@@ -154,7 +172,11 @@ impl Layout {
             Properties::from_iter([&world::SETTINGS, SETTINGS, &self.features.settings, settings].concat());
         let broker = self.brokers.contains(&id).then_some(("broker", "PLAINTEXT", BROKER_PORT));
         let controller = self.is_controller(id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
-        let roles = || broker.into_iter().chain(controller);
+        let witness = (self.witness == Some(id)).then_some(("witness", "PLAINTEXT", BROKER_PORT));
+        let roles = || broker.or(witness).into_iter().chain(controller);
+        for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
+            properties.set(&format!("{topic}.replication.factor"), self.replicas().to_string());
+        }
         properties.set(
             "log.dirs",
             if broker.is_some() { self.features.directories().join(",") } else { world::DATA.to_owned() },

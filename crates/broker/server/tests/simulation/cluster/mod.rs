@@ -27,6 +27,7 @@ mod tests;
 mod transactions;
 mod unclean;
 mod voters;
+mod witness;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +55,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
 /// Runs a cluster through its faults, and checks it. `settings` are additional settings of all nodes.
 fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
-    simulate_faults(seed, Layout::new(&SeededRandom::new(!seed)), settings, |cluster| cluster.run_faults())
+    let has_witness = seed % 4 == 3 || std::env::var_os("WITNESS").is_some();
+    simulate_faults(seed, Layout::new(&SeededRandom::new(!seed), has_witness), settings, |cluster| cluster.run_faults())
 }
 
 /// Like [`simulate`], with a chosen layout and chosen faults.
@@ -137,7 +139,7 @@ impl<'a> Cluster<'a> {
         if self.below(8) > 0 {
             self.wait_for_first_record();
         }
-        let (kinds, mut faults_end) = (faults::choose_faults(&self.random, &self.layout.features), uptime());
+        let (kinds, mut faults_end) = (faults::choose_faults(&self.random, self.layout), uptime());
         // Many faults at once stop the cluster. Few faults let it continue, so that logs diverge.
         let faults = FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1);
         for _ in 0..faults {

@@ -1,0 +1,101 @@
+//! Two brokers and a witness.
+
+use std::time::Duration;
+
+use host::threads::uptime;
+
+use super::Cluster;
+use super::bad_machines::scenario;
+use super::events::Event;
+use super::features::Features;
+use super::layout::Layout;
+
+/// The indexes of the nodes.
+const WITNESS: usize = 0;
+const BROKERS: [usize; 2] = [1, 2];
+
+impl Cluster<'_> {
+    /// One broker is away, and the other one fails at about the time of its return. The witness can lose power while it creates or
+    /// discards its logs. Returns the time at which the second broker returns.
+    pub(super) fn relay(&mut self) -> Duration {
+        let first = self.below(2);
+        let absence = Duration::from_secs(3) + self.random_duration(3_000);
+        self.kill(BROKERS[first], uptime() + absence + self.random_duration(1_000));
+        let end = self.clients.history.end_offset(0);
+        self.threaten_witness();
+        self.run_for(absence);
+        self.clients.events.add_if(self.clients.history.end_offset(0) > end + 10, Event::WritesOnWitness);
+        self.run_for(self.random_duration(2_000));
+        let until = uptime() + self.random_duration(6_000);
+        if self.below(3) == 0 {
+            self.replace(BROKERS[1 - first], until)
+        } else {
+            self.kill(BROKERS[1 - first], until)
+        }
+        self.threaten_witness();
+        until
+    }
+
+    fn threaten_witness(&self) {
+        if self.below(3) == 0 {
+            self.clients.has_disk_fault.set(true);
+            self.nodes[WITNESS].tear_write();
+        }
+    }
+
+    /// Waits for more records than can be on their way.
+    fn await_writes(&mut self) {
+        let end = self.clients.history.end_offset(0) + 10;
+        self.run_until("the partition takes writes", |cluster| cluster.clients.history.end_offset(0) > end);
+    }
+}
+
+#[test]
+fn writes_continue_without_any_one_node() {
+    scenario(Layout::with_witness(), |cluster| {
+        cluster.warm_up();
+        for index in [WITNESS, BROKERS[0], BROKERS[1], BROKERS[0]] {
+            cluster.kill(index, Duration::MAX);
+            cluster.await_writes();
+            cluster.nodes[index].down_until = uptime();
+        }
+    });
+}
+
+#[test]
+fn the_witness_has_the_records_of_a_disk_that_is_lost_while_the_other_broker_is_away() {
+    scenario(Layout::with_witness(), |cluster| {
+        let [absent, lost] = BROKERS;
+        cluster.warm_up();
+        cluster.kill(absent, Duration::MAX);
+        cluster.await_writes();
+        cluster.replace(lost, uptime() + Duration::from_secs(5));
+        cluster.lose_power_briefly(WITNESS);
+        cluster.nodes[absent].down_until = uptime();
+    });
+}
+
+#[test]
+fn a_witness_joins_although_its_links_fail_again_and_again() {
+    scenario(Layout::with_witness(), |cluster| {
+        cluster.warm_up();
+        cluster.kill(BROKERS[0], Duration::MAX);
+        for _ in 0..20 {
+            let ids = [WITNESS, BROKERS[1]].map(|index| cluster.nodes[index].id);
+            cluster.disconnect(ids[0], ids[1], uptime() + cluster.random_duration(400));
+            cluster.run_for(Duration::from_millis(250));
+        }
+        cluster.await_writes();
+        cluster.nodes[BROKERS[0]].down_until = uptime();
+    });
+}
+
+#[test]
+fn a_broker_that_has_missed_tombstones_copies_its_log_beside_a_witness() {
+    let mut layout = Layout::with_witness();
+    layout.features = Features::compaction();
+    scenario(layout, |cluster| {
+        cluster.warm_up();
+        cluster.stay_away(BROKERS[1], false);
+    });
+}
