@@ -9,6 +9,7 @@ from pathlib import Path
 
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send, summary
+from tests.data.lake.widening import PRICES, TOTALS, Prices
 from tests.harness.broker import Runner, free_ports
 from tests.harness.checks import same, wait_until
 
@@ -53,6 +54,15 @@ def merge_large_files(broker, lake, secret, topic="bucket-large"):
     same(found.fetchone(), (32, 16_000_000))
 
 
+def widen(broker, lake, secret):
+    duckdb = lake.duckdb().execute(secret)
+    engines = {"DuckDB": lambda topic, column: duckdb.execute(TOTALS.format(column, f'lake.topics."{topic}"')).fetchone()}
+    prices = Prices(broker, lake, "bucket-prices", engines)
+    for price in PRICES:
+        prices.send(price)
+        prices.read_complete()
+
+
 def run(suite, broker):
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
     with SeaweedFs(broker.home / "seaweedfs") as server:
@@ -68,3 +78,4 @@ def run(suite, broker):
                 suite.step("S3: DuckDB reads each flight once", crashes.read_with_duckdb, secret)
                 suite.step("S3: PyIceberg reads each flight once", crashes.read_with_pyiceberg, properties)
             suite.step("S3: large files are merged", merge_large_files, broker, lake, secret)
+            suite.step("S3: the sum is exact after each widening", widen, broker, lake, secret)

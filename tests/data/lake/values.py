@@ -25,6 +25,8 @@ class Values:
         self.broker, self.lake, self.console = broker, lake, console
         self.producer, self.duckdb, self.shell = producer_for(broker), lake.duckdb(), Shell(broker)
         self.catalog = f"--catalog={lake.url}"
+        installs = ";".join(load_extension(name).replace("load", "install", 1) for name in ("httpfs", "avro", "iceberg"))
+        subprocess.run([DUCKDB, "-c", installs], env=self.shell.environment, check=True)
 
     def fill(self, topic, *values, **settings):
         """Writes each value in its own commit."""
@@ -116,12 +118,24 @@ class Values:
         same((rows[1]["before"], rows[1]["after"]["price"]), (rows[0]["after"], Decimal("-0.01")))
         same(self.everywhere("wrapped", "payload.after.price")[1][0], ["CPs="])
 
+    def notices(self):
+        """invalid JSON, a comparison of mixed values and a misspelled declaration cause notices"""
+        self.fill("nan", {"n": 9}, '{"n":NaN}', {"n": "100"}, columns="m:long")
+        self.fill("bom", '\ufeff{"n":1}', {"n": 2})
+        for topic, notice, page, text in [
+                ("nan", "lacks 1 of the records", "/topics/nan/table", "nan.errors"),
+                ("nan", "`m` in yeoul.table.columns matches no field", "/topics/nan/table", "Check its spelling"),
+                ("nan", "compare them as text", "/api/v1/sql?q=select+max(n)+from+nan", '"compared_as_text":["n"]'),
+                ("bom", "not valid JSON", "/topics/bom/table", "not valid JSON")]:
+            self.shell.rows(f'select max(t.n) from "lake"."topics"."{topic}" t', self.catalog, notice=notice)
+            check(text in self.get(page), f"{page} lacks {text}")
+        same(self.lake.log.read_text().count("matches no field"), 1)
+        self.shell.fails("select sum(n) from lake.topics.nan", self.catalog, says="Query their text in `n.text`")
+
     def tables_in_sql(self):
         """`yeoul sql` starts from the table's profile, and queries the lake's tables"""
         self.fill("shop.new-orders", {"n": 0.5, "text": "x" * 5000}, {"n": 1})
         same(self.shell.values("select typeof(n), n from shop.new-orders", "--newest=1K", self.catalog, notice="only the newest"), [["DOUBLE", 1]])
-        installs = ";".join(load_extension(name).replace("load", "install", 1) for name in ("httpfs", "avro", "iceberg"))
-        subprocess.run([DUCKDB, "-c", installs], env=self.shell.environment, check=True)
         query = "select sum(a.n + b.n) from lake.topics.shop.new-orders a join shop.new-orders b using (_offset)"
         same(self.shell.values(query, self.catalog), [[3]])
         self.shell.fails("from lake.topics.absent", self.catalog, says="The lake has no table `absent`")
@@ -137,5 +151,5 @@ def run(suite):
     with (tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, patch.dict(os.environ, PATH=f"{DUCKDB.parent}:{os.environ['PATH']}"),
           Broker(home, "yeoul", properties=properties) as broker, Lake(broker, port=catalog) as lake):
         values = Values(broker, lake, properties["yeoul.http.listener"])
-        for step in (values.numbers, values.names, values.declarations, values.bounds, values.debezium, values.tables_in_sql):
+        for step in (values.numbers, values.names, values.declarations, values.bounds, values.debezium, values.notices, values.tables_in_sql):
             suite.step(step.__doc__, step)

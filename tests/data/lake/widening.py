@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import duckdb
+from confluent_kafka.admin import AdminClient
 
 from tests.data.lake import spark
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, duckdb_with_iceberg, producer_for, send
@@ -44,7 +45,7 @@ class Prices:
 
     def __init__(self, broker, lake, topic, engines):
         self.lake, self.topic, self.engines, self.producer, self.sent = lake, topic, engines, producer_for(broker), []
-        self.folder = Path(lake.location, "topics", topic)
+        self.broker, self.folder = broker, Path(lake.location, "topics", topic)
         create_topic(broker, topic)
 
     def send(self, *prices):
@@ -68,14 +69,35 @@ class Prices:
         return max(int(path.name[1:].split(".")[0]) for path in self.folder.glob("metadata/v*.metadata.json"))
 
 
-def held(prices):
-    """only the column that widens is unavailable, and rows that arrive meanwhile count afterwards"""
+def block_rewrite(prices):
+    """Writes the first price, and returns its file with the right content. A wrong checksum stops a rewrite, and engines ignore it."""
     prices.send(PRICES[0])
     prices.read_complete()
-    # A wrong checksum stops the rewrite, and engines ignore it.
     (file,) = prices.folder.glob("data/*.parquet")
     content = file.read_bytes()
     file.write_bytes(content.replace(b"crc32=", b"crc33="))
+    return file, content
+
+
+def deleted(prices):
+    """a start finishes the widening in the table of a deleted topic"""
+    file, content = block_rewrite(prices)
+    prices.send(PRICES[1])
+    with ThreadPoolExecutor() as pool:
+        # This request causes the commit, and then waits for the widening.
+        pool.submit(prices.lake.metadata, prices.topic)
+        wait_until(lambda: "yeoul.widening" in peek(prices)["properties"], PATIENCE_SECONDS, "the column is hidden")
+        prices.lake.kill()
+    file.write_bytes(content)
+    admin = AdminClient({"bootstrap.servers": prices.broker.bootstrap, "log_level": 0})
+    admin.delete_topics([prices.topic])[prices.topic].result(PATIENCE_SECONDS)
+    prices.lake.start()
+    wait_until(lambda: prices.read("DuckDB") == 2, PATIENCE_SECONDS, "the column is available")
+
+
+def held(prices):
+    """only the column that widens is unavailable, and rows that arrive meanwhile count afterwards"""
+    file, content = block_rewrite(prices)
     for price in PRICES[1:3]:
         prices.send(price, "1")
         prices.lake.metadata(prices.topic)
@@ -146,7 +168,7 @@ def open_transaction(prices, age_seconds=0):
 def run(suite, broker):
     with Lake(broker, "--topics", "t-widening-.*") as lake:
         engines = engines_of(lake)
-        for step in (open_transaction, killed):
+        for step in (open_transaction, deleted, killed):
             suite.step(step.__doc__, step, Prices(broker, lake, f"t-widening-{step.__name__}", engines))
 
 

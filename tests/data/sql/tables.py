@@ -42,7 +42,7 @@ def other_values(shell):
     """values that are not JSON objects are unchanged in _value"""
     values = ["text\nlines", "42", "[1]", "null", "", '{"a": 1', '{"a": 1}\n{"a": 2}', '{"b": 1, "c": NaN}', "\0"]
     shell.fill("text", [*values, '{\n  "a": 7\r\n}\n', "{}", None])
-    same(shell.values("select * exclude (_partition, _offset, _timestamp, _key, _headers) from text", notice="no valid JSON"),
+    same(shell.values("select * exclude (_partition, _offset, _timestamp, _key, _headers) from text", notice="not valid JSON"),
          [*([None, value] for value in values), [7, None], [None, None], [None, None]])
 
 

@@ -10,7 +10,7 @@ use data_encoding::BASE64;
 use serde::Deserialize;
 
 use crate::json::{Document, Kind, quote};
-use crate::number::{from_twos_complement, with_point};
+use crate::number::{from_twos_complement, shortest, with_point};
 use crate::profile::traits::*;
 use crate::scalar::{Cell, DAY_NS, Form, MILLISECOND_NS, Scalar};
 
@@ -62,6 +62,8 @@ enum Meaning {
     VariableDecimal,
     /// With its trait.
     Time(Scalar, u16),
+    /// With its unit in nanoseconds. All units become microseconds, because the precision of a source column can change.
+    TimeOfDay(i64),
 }
 
 impl Schema {
@@ -83,7 +85,7 @@ impl Schema {
     }
 
     fn meaning(&self) -> Meaning {
-        let time = |kind, unit_ns, mark| Meaning::Time(Scalar { kind, unit_ns, form: Form::Quoted }, mark);
+        let time = |kind, unit_ns, mark| Meaning::Time(Scalar { unit_ns, ..Scalar::new(kind, Form::Quoted) }, mark);
         let scale = || self.parameters.as_ref()?.scale.as_ref().filter(|text| text.len() < 12)?.parse().ok();
         match self.name.as_deref().unwrap_or_default() {
             "org.apache.kafka.connect.data.Decimal" => scale().map_or(Meaning::Base(self.base), Meaning::Decimal),
@@ -95,6 +97,9 @@ impl Schema {
             "org.apache.kafka.connect.data.Timestamp" => {
                 time(Primitive::Timestamptz, Some(MILLISECOND_NS), TIMESTAMPTZ)
             }
+            "org.apache.kafka.connect.data.Time" | "io.debezium.time.Time" => Meaning::TimeOfDay(MILLISECOND_NS),
+            "io.debezium.time.MicroTime" => Meaning::TimeOfDay(1000),
+            "io.debezium.time.NanoTime" => Meaning::TimeOfDay(1),
             _ => Meaning::Base(self.base),
         }
     }
@@ -104,9 +109,10 @@ impl Schema {
     }
 }
 
-/// A value or key with exactly a valid `schema` and a `payload`.
+/// A value or key with exactly a valid or null `schema` and a `payload`.
 pub struct Envelope {
-    pub schema: Arc<Schema>,
+    /// Connect writes null for a record without a schema.
+    pub schema: Option<Arc<Schema>>,
     /// Whether the cache lacked the schema.
     pub is_new: bool,
     /// The index of the payload.
@@ -126,8 +132,9 @@ impl Schemas {
             return None;
         }
         let (text, payload) = (document.source(document.member(0, "schema")?), document.member(0, "payload")?);
-        if let Some(schema) = self.known.get(text) {
-            return Some(Envelope { schema: schema.clone(), is_new: false, payload });
+        let known = self.known.get(text).cloned();
+        if known.is_some() || text == "null" {
+            return Some(Envelope { schema: known, is_new: false, payload });
         }
         let schema = Arc::new(serde_json::from_str(text).ok().filter(Schema::is_valid)?);
         if self.bytes > CACHE_BYTES_MAX {
@@ -135,7 +142,7 @@ impl Schemas {
         }
         self.bytes += text.len();
         self.known.insert(text.to_owned(), schema.clone());
-        Some(Envelope { schema, is_new: true, payload })
+        Some(Envelope { schema: Some(schema), is_new: true, payload })
     }
 }
 
@@ -168,7 +175,7 @@ impl Payload {
             Meaning::Decimal(scale) => self.push(&decimal("0", scale), FIXED_SCALE),
             Meaning::VariableDecimal => self.push("0", NOT_DOUBLE),
             Meaning::Time(_, traits) => self.push("\"\"", traits),
-            Meaning::Base(Base::Integer) => self.push("0", 0),
+            Meaning::Base(Base::Integer) | Meaning::TimeOfDay(_) => self.push("0", 0),
             Meaning::Base(Base::Double) => self.push("0.0", 0),
             Meaning::Base(Base::Boolean) => self.push("true", 0),
             Meaning::Base(Base::String) => self.push("\"\"", 0),
@@ -215,6 +222,9 @@ impl Payload {
                 (cell @ Cell::Integer(_), true) => self.push(&format!("\"{}\"", scalar.print(cell)), traits),
                 _ => self.push(scalar.unit_ns.is_none().then_some(source)?, traits),
             },
+            (Meaning::TimeOfDay(unit_ns), Kind::Integer) => {
+                self.push(&shortest(i128::from(unit_ns).checked_mul(source.parse().ok()?)?, 3), 0);
+            }
             // Java before version 19 prints more digits than a double needs.
             (Meaning::Base(Base::Double), Kind::Decimal) => {
                 self.push(&serde_json::Number::from_f64(source.parse().ok()?)?.to_string(), 0);

@@ -1,7 +1,8 @@
 //! The names and types of the columns, from a profile and the declarations.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt;
 use std::sync::OnceLock;
 
@@ -9,9 +10,9 @@ use config::Declaration;
 use serde::{Deserialize, Serialize};
 
 use crate::json::{Document, Kind};
-use crate::names::{Spellings, distinguish};
+use crate::names::{Spellings, distinguish, starts_path};
 use crate::profile::traits::*;
-use crate::profile::{Node, Profile};
+use crate::profile::{Node, OMITTED_FIELDS, Profile};
 use crate::scalar::Scalar;
 
 /// A list or map is mixed if one value can fill more cells. A list of empty objects needs far more memory in columns than as text.
@@ -41,6 +42,14 @@ impl Type {
             Type::List(element) => element.leaves(),
             Type::Map(value) => 1 + value.leaves(),
             Type::Struct(layout) => layout.columns.iter().map(|column| column.kind.leaves()).sum(),
+        }
+    }
+
+    /// Returns the type inside all lists and maps.
+    pub fn innermost(&self) -> &Type {
+        match self {
+            Type::List(inner) | Type::Map(inner) => inner.innermost(),
+            other => other,
         }
     }
 
@@ -103,6 +112,12 @@ pub struct Layout {
     columns: Vec<Column>,
     /// The fields that have values but no type yet, such as `[]` and `{}`. These values belong in `_rest`.
     pub untyped: BTreeSet<String>,
+    /// The declared paths that match no field. Only [`Layout::of`] lists them, and only after the first field.
+    #[serde(skip)]
+    pub unmatched: BTreeSet<String>,
+    /// As in the [`Profile`], for the result of [`Layout::of`].
+    #[serde(skip)]
+    pub omits_fields: bool,
     #[serde(skip)]
     positions: OnceLock<HashMap<String, usize>>,
 }
@@ -113,20 +128,34 @@ impl Layout {
         Layout { columns, ..Layout::default() }
     }
 
-    /// Returns the layout of a topic. The profile also admits the declared fields that exceed its limit.
-    pub fn of(profile: &mut Profile, declarations: &[Declaration]) -> Layout {
-        profile.admit(declarations);
+    /// Returns the layout of a topic.
+    pub fn of(profile: &Profile, declarations: &[Declaration]) -> Layout {
         let (mut fields, absent) = (members(&profile.fields.list), Node::default());
         let known = Spellings::of(fields.iter().map(|(name, _)| *name));
         // A name with dots can be a path or a top-level name. The first record with the field decides.
         let declared = declarations.iter().map(|it| &*it.path).filter(|it| !it.contains('.') && known.count(it) == 0);
-        fields.extend(BTreeSet::from_iter(declared).into_iter().map(|name| (name, &absent)));
-        Scope(declarations.iter().map(|it| (Some(&*it.path), it)).collect()).layout(&fields, true)
+        let unseen: BTreeSet<&str> = declared.collect();
+        fields.extend(unseen.iter().map(|name| (*name, &absent)));
+        let rules: Vec<Rule> =
+            declarations.iter().map(|declaration| Rule { declaration, is_used: Cell::new(false) }).collect();
+        let layout = Scope(rules.iter().map(|it| (Some(&*it.declaration.path), it)).collect()).layout(fields, true);
+        let unused = rules.iter().filter(|it| !it.is_used.get()).map(|it| &*it.declaration.path);
+        let unmatched = unused.chain(unseen).filter(|_| profile.has_fields()).map(str::to_owned).collect();
+        Layout { unmatched, omits_fields: profile.omits_fields, ..layout }
     }
 
     /// Returns the columns, in the order of the first appearance of their fields.
     pub fn columns(&self) -> &[Column] {
         &self.columns
+    }
+
+    /// Returns the columns, and the fields of all structs in them.
+    pub fn columns_at_any_depth(&self) -> Vec<&Column> {
+        let nested = self.columns.iter().flat_map(|column| match column.kind.innermost() {
+            Type::Struct(layout) => layout.columns_at_any_depth(),
+            _ => Vec::new(),
+        });
+        self.columns.iter().chain(nested).collect()
     }
 
     /// Returns the position of a field's column.
@@ -136,27 +165,40 @@ impl Layout {
     }
 
     /// Calls `visit` for each member of an object, with the position of its column and the index of its value.
-    /// It skips a null without a column.
+    /// The members without a column are last. Of these, it visits only the last value of each name, unless that is null.
     #[inline]
     pub fn assign(&self, document: &Document, object: usize, mut visit: impl FnMut(Option<usize>, usize)) {
-        let mut expected = 0;
+        let (mut expected, mut others) = (0, Vec::new());
         for index in document.members(object) {
             let is_expected =
                 self.columns.get(expected).is_some_and(|column| document.has_plain_name(index, &column.field));
             let position = if is_expected { Some(expected) } else { self.position(&document.text(index - 1)) };
             expected = position.map_or(expected, |position| position + 1);
-            if position.is_some() || document.token(index).kind != Kind::Null {
+            if position.is_some() {
                 visit(position, index);
+            } else if !others.is_empty() || document.token(index).kind != Kind::Null {
+                others.push(index);
             }
+        }
+        if !others.is_empty() {
+            last_values(document, others.into_iter()).into_values().for_each(|index| visit(None, index));
         }
     }
 
     /// Returns the entries of a map, with the indexes of their values. As in a struct, null is the same as absent.
     pub fn entries<'a>(document: &Document<'a>, object: usize) -> BTreeMap<Cow<'a, str>, usize> {
-        let mut entries = BTreeMap::new();
-        entries.extend(document.members(object).map(|index| (document.text(index - 1), index)));
-        entries.retain(|_, index| document.token(*index).kind != Kind::Null);
-        entries
+        last_values(document, document.members(object))
+    }
+
+    /// Returns a sentence for the fields without a column, and for each declaration without a field.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let unmatched = self.unmatched.iter().map(|path| {
+            format!(
+                "`{}` in yeoul.table.columns matches no field yet. Check its spelling and its path",
+                path.escape_debug()
+            )
+        });
+        self.omits_fields.then(|| OMITTED_FIELDS.to_owned()).into_iter().chain(unmatched)
     }
 
     /// Returns a sentence for each field that a query cannot use in the obvious way: renamed fields, mixed fields and maps.
@@ -178,6 +220,14 @@ impl Layout {
             collect_notices(kind, &path, notices);
         }
     }
+}
+
+/// Returns the last of these members for each name, unless it is null.
+fn last_values<'a>(document: &Document<'a>, members: impl Iterator<Item = usize>) -> BTreeMap<Cow<'a, str>, usize> {
+    let mut entries = BTreeMap::new();
+    entries.extend(members.map(|index| (document.text(index - 1), index)));
+    entries.retain(|_, index| document.token(*index).kind != Kind::Null);
+    entries
 }
 
 fn collect_notices(kind: &Type, path: &str, notices: &mut BTreeSet<String>) {
@@ -204,44 +254,69 @@ impl fmt::Display for Layout {
     }
 }
 
-/// Omits a spelling that has only been null, so that it renames no column.
 fn members(list: &[(String, Node)]) -> Vec<(&str, &Node)> {
-    let all = list.iter().map(|(name, node)| (name.as_str(), node));
-    let used = Spellings::of(all.clone().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| name));
-    all.filter(|(name, node)| node.values.has(KINDS) || used.count(name) == 0).collect()
+    list.iter().map(|(name, node)| (name.as_str(), node)).collect()
+}
+
+/// A declaration, and whether it has found its field.
+struct Rule<'a> {
+    declaration: &'a Declaration,
+    is_used: Cell<bool>,
 }
 
 /// The declarations at and below a field, each with the rest of its path. `None` declares the field itself.
-struct Scope<'a>(Vec<(Option<&'a str>, &'a Declaration)>);
+struct Scope<'a>(Vec<(Option<&'a str>, &'a Rule<'a>)>);
 
 impl<'a> Scope<'a> {
     fn enter(&self, name: &str, ignores_case: bool) -> Scope<'a> {
-        let entered = self.0.iter().filter_map(|(path, declaration)| {
-            let (start, rest) = (*path)?.split_at_checked(name.len())?;
-            let rest = if rest.is_empty() { None } else { Some(rest.strip_prefix('.')?) };
-            (start == name || (ignores_case && start.eq_ignore_ascii_case(name))).then_some((rest, *declaration))
+        let entered = self.0.iter().filter_map(|(path, rule)| {
+            let path = path.filter(|path| starts_path(name, path, ignores_case))?;
+            Some((path[name.len()..].strip_prefix('.'), *rule))
         });
         Scope(entered.collect())
     }
 
-    fn layout(&self, fields: &[(&str, &Node)], is_top_level: bool) -> Layout {
+    /// Returns the names that no other spelling renames: each is the first and the only declared spelling.
+    /// A later spelling must not take over a name, because queries would silently read another field.
+    fn pinned<'n>(&self, fields: &[(&'n str, &Node)]) -> HashSet<&'n str> {
+        let names = fields.iter().map(|(name, _)| *name);
+        let is_declared = |name: &&str| !self.enter(name, false).0.is_empty();
+        let (declared, mut seen) = (Spellings::of(names.clone().filter(is_declared)), HashSet::new());
+        names
+            .filter(|name| seen.insert(name.to_lowercase()) && is_declared(name) && declared.count(name) == 1)
+            .collect()
+    }
+
+    fn layout(&self, mut fields: Vec<(&str, &Node)>, is_top_level: bool) -> Layout {
+        let pinned = self.pinned(&fields);
+        // A spelling that has only been null renames no column.
+        let used = Spellings::of(fields.iter().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| *name));
+        fields.retain(|(name, node)| node.values.has(KINDS) || used.count(name) == 0 || pinned.contains(name));
         let (spellings, mut layout) = (Spellings::of(fields.iter().map(|(name, _)| *name)), Layout::default());
-        for &(field, node) in fields {
+        for (field, node) in fields {
             match self.enter(field, spellings.count(field) == 1).kind(node) {
                 Some(kind) => layout.columns.push(Column { field: field.to_owned(), name: field.to_owned(), kind }),
                 None => layout.untyped.extend(node.values.has(KINDS).then(|| field.to_owned())),
             }
         }
-        distinguish(&mut layout.columns, &spellings, is_top_level);
+        distinguish(&mut layout.columns, &spellings, &pinned, is_top_level);
         layout
+    }
+
+    /// Returns the type that the last declaration of the field itself gives.
+    fn declared(&self, node: &Node) -> Option<Scalar> {
+        let mut own = self.0.iter().filter(|(rest, _)| rest.is_none()).map(|(_, rule)| rule);
+        own.clone().for_each(|rule| rule.is_used.set(true));
+        let Declaration { kind, unit_ns, .. } = *own.next_back()?.declaration;
+        Some(Scalar { kind, unit_ns, form: node.form, is_utc: node.values.has(DATE | TIMESTAMP | TIMESTAMPTZ) })
     }
 
     /// Returns `None` while the values are only nulls and containers without values.
     fn kind(&self, node: &Node) -> Option<Type> {
-        let scalar = |kind, unit_ns| Type::Scalar(Scalar { kind, unit_ns, form: node.form });
-        if let Some((_, declared)) = self.0.iter().rfind(|(rest, _)| rest.is_none()) {
-            return Some(scalar(declared.kind, declared.unit_ns));
+        if let Some(declared) = self.declared(node) {
+            return Some(Type::Scalar(declared));
         }
+        let scalar = |kind| Type::Scalar(Scalar::new(kind, node.form));
         // A stray string or number must not take a declared field away from its parent.
         let is_pinned = !self.0.is_empty() && node.values.has(ARRAY | OBJECT);
         // PHP writes an empty object as `[]`.
@@ -250,10 +325,10 @@ impl<'a> Scope<'a> {
             0 => None,
             ARRAY => self.repeated(node, "element", Type::List),
             OBJECT if node.values.has(MAP) => self.repeated(node, "value", Type::Map),
-            OBJECT => Some(self.layout(&members(&node.members.list), false))
+            OBJECT => Some(self.layout(members(&node.members.list), false))
                 .filter(|it| !it.columns.is_empty())
                 .map(Type::Struct),
-            _ => Some(node.values.primitive().map_or_else(|| mixed(node), |kind| scalar(kind, None))),
+            _ => Some(node.values.primitive().map_or_else(|| mixed(node), scalar)),
         };
         kind.or_else(|| ((node.values.traits & KINDS).count_ones() > 1).then(|| mixed(node)))
     }

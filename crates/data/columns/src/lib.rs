@@ -41,6 +41,10 @@ pub mod property {
     pub const DECLARATIONS: &str = "yeoul.declarations";
     /// A JSON object with the number of values that did not fit each column.
     pub const MISFITS: &str = "yeoul.misfits";
+    /// The number of records that are in the error table instead.
+    pub const ERROR_ROWS: &str = "yeoul.error-rows";
+    /// The number of rows that have only `_value`, in a table that also has columns for fields.
+    pub const RAW_ROWS: &str = "yeoul.raw-rows";
     /// A JSON object with the `cause` and the `files-left` of each column that is hidden while it widens.
     pub const WIDENING: &str = "yeoul.widening";
 }

@@ -20,6 +20,14 @@ pub(crate) fn is_reserved(name: &str) -> bool {
         || name.starts_with("_headers.")
 }
 
+/// Whether a declared path names this field, or a field below it.
+pub(crate) fn starts_path(name: &str, path: &str, ignores_case: bool) -> bool {
+    path.split_at_checked(name.len()).is_some_and(|(start, rest)| {
+        (rest.is_empty() || rest.starts_with('.'))
+            && (start == name || (ignores_case && start.eq_ignore_ascii_case(name)))
+    })
+}
+
 /// How many fields of an object have each name, if case is ignored.
 pub(crate) struct Spellings(HashMap<String, usize>);
 
@@ -36,7 +44,8 @@ impl Spellings {
 }
 
 /// Adds the suffixes. If only `E` had a suffix beside `e`, DuckDB's `sum("E")` would sum `e`.
-pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, is_top_level: bool) {
+/// Only the `pinned` names stay beside other spellings.
+pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, pinned: &HashSet<&str>, is_top_level: bool) {
     let suffixed = |field: &str| format!("{}_{:04x}", field.replace(char::is_control, "_"), hash(field));
     let (mut given, taken) =
         (HashSet::new(), HashSet::<_>::from_iter(columns.iter().map(|it| suffixed(&it.field).to_lowercase())));
@@ -46,7 +55,7 @@ pub(crate) fn distinguish(columns: &mut [Column], spellings: &Spellings, is_top_
         let is_path = field.contains('.') && columns.iter().any(|other| is_path_into(field, other));
         // Queries can know this name as that of another field.
         let is_taken = field.split('.').take(1).chain([&**field]).any(|name| taken.contains(&name.to_lowercase()));
-        if is_invalid || is_path || is_taken || spellings.count(field) > 1 {
+        if is_invalid || is_path || is_taken || (spellings.count(field) > 1 && !pinned.contains(&**field)) {
             let mut name = suffixed(field);
             while spellings.count(&name) > 0 || !given.insert(name.to_lowercase()) {
                 name.push('_');

@@ -63,6 +63,13 @@ pub fn exact_double(text: &str) -> Option<f64> {
     (printed == text || Number::parse(printed)? == Number::parse(text)?).then_some(double)
 }
 
+/// Returns the double that a text shows with more digits than it needs, as C's `%.17g` prints 0.1 as `0.10000000000000001`.
+pub fn verbose_double(text: &str) -> Option<f64> {
+    let (double, number) = (text.parse::<f64>().ok()?, Number::parse(text)?);
+    let precision = usize::try_from(number.length - 1).ok()?;
+    (Number::parse(&format!("{double:.precision$e}"))? == number).then_some(double)
+}
+
 /// Returns the text of `integer / 10^scale`, with `scale` digits after the point.
 pub fn with_point(integer: &str, scale: u8) -> String {
     let (sign, digits) = integer.split_at(integer.starts_with('-').into());

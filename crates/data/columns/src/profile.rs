@@ -1,11 +1,12 @@
 //! What the values of each field have been. A profile only grows, so its type fits all earlier values.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use config::{Declaration, Primitive};
 use serde::{Deserialize, Serialize};
 
 use crate::json::{Document, Kind, Token};
+use crate::names::starts_path;
 use crate::number::{DIGITS_MAX, DOUBLE_DIGITS, Number, exact_double};
 use crate::scalar::Form;
 use traits::*;
@@ -371,6 +372,9 @@ impl Walk {
 pub struct Profile {
     pub(crate) fields: Members,
     walk: Walk,
+    /// The declared paths that had no top-level field. Their fields may exceed the limits.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    awaited: BTreeSet<String>,
     /// Whether a top-level field has exceeded a limit, and gets no column.
     pub omits_fields: bool,
     /// Whether the `schema` and `payload` of Kafka Connect are ordinary fields.
@@ -398,21 +402,30 @@ impl Profile {
     }
 
     fn add_field(&mut self, name: &str) -> Option<usize> {
-        let has_room = self.fields.list.len() < FIELDS_MAX && name.len() <= NAME_BYTES_MAX;
+        let has_room = (self.fields.list.len() < FIELDS_MAX && name.len() <= NAME_BYTES_MAX) || self.awaits(name);
         if has_room || !std::mem::replace(&mut self.omits_fields, true) {
             self.walk.note(Change::Grown);
         }
         has_room.then(|| self.fields.add(name))
     }
 
-    /// Admits declared fields beyond the limit. Their earlier values are unknown, so they are mixed without the declaration.
-    pub(crate) fn admit(&mut self, declarations: &[Declaration]) {
-        for Declaration { path, .. } in declarations.iter().filter(|it| !it.path.contains('.')) {
-            let is_omitted = self.omits_fields && (self.fields.list.len() >= FIELDS_MAX || path.len() > NAME_BYTES_MAX);
-            if is_omitted && self.fields.find(path, 0).is_none() {
-                self.fields.list.push((path.clone(), Node { values: Values::with(OPAQUE), ..Node::default() }));
-            }
-        }
+    fn awaits(&self, name: &str) -> bool {
+        // A name can have millions of spellings.
+        let ignores_case = self.fields.list.len() < 2 * FIELDS_MAX;
+        self.awaited.iter().any(|path| starts_path(name, path, ignores_case))
+    }
+
+    /// Lets declared fields exceed the limits. Returns whether the profile may lack earlier values of such a field.
+    pub fn admit(&mut self, declarations: &[Declaration]) -> bool {
+        let unknown = declarations.iter().filter(|it| !self.names().any(|name| starts_path(name, &it.path, false)));
+        let awaited = unknown.map(|it| it.path.clone()).collect();
+        let earlier = std::mem::replace(&mut self.awaited, awaited);
+        self.omits_fields && !self.awaited.is_subset(&earlier)
+    }
+
+    /// Returns the top-level names, in the order of their first appearance.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.fields.list.iter().map(|(name, _)| name.as_str())
     }
 
     /// Whether any value has had a field.

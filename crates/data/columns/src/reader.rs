@@ -1,6 +1,6 @@
 //! Parses the keys and values of records.
 
-use crate::connect::{Payload, Schemas};
+use crate::connect::{Payload, Schema, Schemas};
 use crate::json::{Document, Kind, Token};
 use crate::profile::{Change, Profile};
 
@@ -37,14 +37,14 @@ impl Reader {
         let mut document = Document::parse(bytes, tokens)?;
         let envelope = if profile.keeps_envelopes { None } else { value_schemas.open(&document) };
         if let Some(envelope) = &envelope {
-            let (schema, index) = (&*envelope.schema, envelope.payload);
-            if envelope.is_new {
+            let (schema, index) = (envelope.schema.as_deref(), envelope.payload);
+            if let Some(schema) = schema.filter(|_| envelope.is_new) {
                 payload.fill(schema.is_struct(), |out| out.write_example(schema));
                 profile
                     .observe(&Document::with_marks(payload.text.as_bytes(), payload_tokens, &payload.marks)?, changed);
             }
-            let is_object = schema.is_struct() && document.token(index).kind == Kind::Object;
-            payload.fill(is_object, |out| out.write(Some(schema), &document, index));
+            let is_object = schema.is_none_or(Schema::is_struct) && document.token(index).kind == Kind::Object;
+            payload.fill(is_object, |out| out.write(schema, &document, index));
             document = Document::with_marks(payload.text.as_bytes(), payload_tokens, &payload.marks)?;
         }
         profile.observe(&document, changed);
@@ -58,7 +58,7 @@ impl Reader {
         }
         let document = Document::parse(key, &mut self.tokens).ok()?;
         let envelope = self.key_schemas.open(&document)?;
-        self.payload.fill(false, |out| out.write(Some(&envelope.schema), &document, envelope.payload));
+        self.payload.fill(false, |out| out.write(envelope.schema.as_deref(), &document, envelope.payload));
         let document = Document::parse(self.payload.text.as_bytes(), &mut self.payload_tokens).ok()?;
         let payload = document.members(0).find(|index| document.token(*index).kind != Kind::Null);
         Some(payload.map(|index| document.text(index).into_owned()))

@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 use crate::json::{self, Document, Kind};
-use crate::number::{Number, exact_double, shortest};
+use crate::number::{Number, exact_double, shortest, verbose_double};
 
 /// The years 1 to 9999 in milliseconds since 1970. Several engines cannot read other times.
 pub const MILLIS: Range<i64> = -62_135_596_800_000..253_402_300_800_000;
@@ -55,11 +55,19 @@ pub struct Scalar {
     pub unit_ns: Option<i64>,
     /// How [`Scalar::restore`] writes values.
     pub form: Form,
+    /// Whether a time fits with and without a zone, because a schema of Connect counts it from 1970 in UTC.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_utc: bool,
 }
 
 impl Scalar {
     /// The field `text` of a mixed column. It holds each value.
-    pub const MIXED: Scalar = Scalar { kind: Primitive::String, unit_ns: None, form: Form::Bare };
+    pub const MIXED: Scalar = Scalar::new(Primitive::String, Form::Bare);
+
+    /// Returns a type without a declaration.
+    pub const fn new(kind: Primitive, form: Form) -> Scalar {
+        Scalar { kind, unit_ns: None, form, is_utc: false }
+    }
 
     /// Converts a value that is not null. `None` if it does not fit.
     ///
@@ -73,16 +81,23 @@ impl Scalar {
                 return Some((Cell::Text(text), is_whole && !document.has_half_pair(index)));
             }
             Primitive::Int | Primitive::Long => Cell::Integer(long(&text)?.into()),
-            Primitive::Double => Cell::Double(exact_double(&text)?),
+            Primitive::Double => match exact_double(&text) {
+                Some(double) => Cell::Double(double),
+                None => return Some((Cell::Double(verbose_double(&text)?), false)),
+            },
             Primitive::Boolean => Cell::Boolean(text.parse().ok()?),
             Primitive::Decimal(precision, scale) => Cell::Integer(decimal(&text, precision, scale)?),
-            Primitive::Binary => Cell::Bytes(BASE64.decode(text.as_bytes()).ok()?),
+            Primitive::Binary => return Some((Cell::Bytes(BASE64.decode(text.as_bytes()).ok()?), true)),
             Primitive::Date | Primitive::Timestamp | Primitive::Timestamptz => {
                 return self.time(&text, document.is_string(index));
             }
         };
-        // The column cannot give back the zeros of "007" and "1.10".
-        let is_whole = !document.is_string(index) || self.kind == Primitive::Binary || self.print(cell.clone()) == text;
+        let is_whole = if document.is_string(index) {
+            // The column cannot give back the zeros of "007" and "1.10".
+            self.print(cell.clone()) == text && self.restores_text(&text, true)
+        } else {
+            self.form == Form::Bare || self.restores_text(&text, false)
+        };
         Some((cell, is_whole))
     }
 
@@ -100,13 +115,17 @@ impl Scalar {
     }
 
     fn time(&self, text: &str, is_string: bool) -> Option<(Cell<'static>, bool)> {
+        let has_zone = self.kind == Primitive::Timestamptz;
         // Without a unit, "20260301120000" must not count as milliseconds.
         let (nanos, is_restorable) = match (Number::parse(text), self.unit_ns) {
             (Some(number), Some(unit_ns)) => nanos_of(number, unit_ns)?,
             (Some(number), None) if !is_string && number.places()[0] >= MILLIS_DIGITS_MIN => {
                 nanos_of(number, MILLISECOND_NS)?
             }
-            (_, unit_ns) => (parse_time(text, self.kind)?, unit_ns.is_none()),
+            (_, unit_ns) => match parse_time(text, has_zone) {
+                None if self.is_utc => (parse_time(text, !has_zone)?, false),
+                nanos => (nanos?, unit_ns.is_none()),
+            },
         };
         let is_restorable = is_restorable && (self.unit_ns.is_some() || is_string == (self.form == Form::Quoted));
         let millis = nanos.div_euclid(MILLISECOND_NS.into()).try_into().ok()?;
@@ -170,10 +189,10 @@ fn nanos_of(number: Number, unit_ns: i64) -> Option<(i128, bool)> {
 }
 
 /// Returns the nanoseconds since 1970.
-fn parse_time(text: &str, kind: Primitive) -> Option<i128> {
+fn parse_time(text: &str, has_zone: bool) -> Option<i128> {
     // "26-03-01" does not mean the year 26.
     text.get(..4).filter(|year| year.bytes().all(|byte| byte.is_ascii_digit()))?;
-    let time = if kind == Primitive::Timestamptz { time_with_zone(text) } else { time_without_zone(text) }?.and_utc();
+    let time = if has_zone { time_with_zone(text) } else { time_without_zone(text) }?.and_utc();
     Some(i128::from(time.timestamp()) * BILLION + i128::from(time.timestamp_subsec_nanos()))
 }
 

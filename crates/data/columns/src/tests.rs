@@ -5,11 +5,13 @@ use super::*;
 
 fn layout(values: &[impl AsRef<str>], declarations: &str) -> Layout {
     let (mut profile, mut reader) = (Profile::default(), Reader::default());
+    let declarations = Declaration::parse_list(declarations).unwrap();
+    profile.admit(&declarations);
     for value in values {
         reader.value(value.as_ref().as_bytes(), &mut profile, &mut |_, _| {}).unwrap();
         profile = serde_json::from_value(json!(profile)).unwrap();
     }
-    Layout::of(&mut profile, &Declaration::parse_list(declarations).unwrap())
+    Layout::of(&profile, &declarations)
 }
 
 /// Returns the type of the field `x`. Blanks separate its values.
@@ -67,7 +69,25 @@ fn all_names_that_engines_would_confuse_get_a_suffix_and_a_notice() {
     assert_eq!(Vec::from_iter(unchanged), ["log.file", "log"]);
     assert_eq!(found.notices().len(), 6);
     assert!(layout(&[r#"{"e":1,"E":1,"e_c2ec":1}"#], "").columns().iter().all(|it| it.name != "e_c2ec"));
-    assert_eq!(layout(&[r#"{"E":1,"e":1}"#], "E:string").to_string(), "E_308b: string, e_c2ec: long");
+}
+
+#[test]
+fn a_declared_field_keeps_its_name_but_never_takes_it_from_an_earlier_spelling() {
+    for (declarations, expected) in [
+        ("E:string", "E: string, e_c2ec: long"),
+        ("e:string", "E_308b: long, e_c2ec: string"),
+        ("e:long,E:long", "E_308b: long, e_c2ec: long"),
+    ] {
+        assert_eq!(layout(&[r#"{"E":1}"#, r#"{"e":1}"#], declarations).to_string(), expected);
+    }
+}
+
+#[test]
+fn declarations_without_a_field_are_listed_after_the_first_field() {
+    let value = format!(r#"{{"Price":1,"l":[{{"p":null}}],"map":{}}}"#, object(0..201, "1"));
+    let declarations = "price:long,prize:long,l.p:long,l.q:long,map.n0:long,map.value:long";
+    assert_eq!(Vec::from_iter(layout(&[value], declarations).unmatched), ["l.q", "map.n0", "prize"]);
+    assert!(layout(&["{}"], declarations).unmatched.is_empty());
 }
 
 #[test]
@@ -78,7 +98,7 @@ fn a_declared_field_keeps_its_type_beside_stray_values() {
         kind(&object(0..201, "{}").replace("0\":{}", "0\":1"), "x.n0:long").to_string(),
         "map<string, struct<text: string>>"
     );
-    assert_eq!(layout(&[object(0..502, "1")], "n501:double").columns()[500].kind.to_string(), "double");
+    assert_eq!(layout(&[object(0..502, "1")], "N501:double").columns()[500].kind.to_string(), "double");
 }
 
 #[test]
@@ -121,6 +141,9 @@ fn the_original_stays_if_another_type_would_read_the_restored_value_differently(
         ("string", "1", r#""20260301120000""#, false),
         ("string", "1", r#""[1]""#, false),
         ("double", "1", r#""1.10""#, false),
+        ("double", "1", "0.10000000000000001", false),
+        ("long", "1", r#""20260301120000""#, false),
+        ("long", r#""1""#, "1772359200000", false),
         ("string", "[]", "[{}]", false),
         ("timestamp", "1772359200000", r#""2026-03-01""#, false),
         ("timestamp", r#""n/a""#, "1772359200000", false),
@@ -147,6 +170,9 @@ fn a_connect_schema_gives_the_types_also_of_nulls() {
         (named("Date"), json!(1), r#""1970-01-02""#, "date"),
         (named("Timestamp"), json!(null), "null", "timestamp"),
         (named("MicroTimestamp"), json!(i64::MAX), "9223372036854775807", "struct<text: string>"),
+        (named("Time"), json!(2), "2000", "long"),
+        (named("MicroTime"), json!(2000), "2000", "long"),
+        (named("NanoTime"), json!(2_000_001), "2000.001", "double"),
         (named("NanoTimestamp"), json!(1), "1", "long"),
         (json!({"type": "bytes"}), json!("AA=="), r#""AA==""#, "binary"),
         (
@@ -169,4 +195,11 @@ fn only_a_valid_envelope_is_unwrapped() {
     for schema in [r#""v1""#, r#"{"type":"object"}"#, r#"{"type":"struct"}"#, r#"{"type":"int8"},"more":1"#] {
         assert_eq!(layout(&[format!(r#"{{"schema":{schema},"payload":1}}"#)], "").columns()[0].name, "schema");
     }
+}
+
+#[test]
+fn an_envelope_with_a_null_schema_is_unwrapped() {
+    assert_eq!(layout(&[r#"{"schema":null,"payload":{"x":1}}"#], "").to_string(), "x: long");
+    let key = Reader::default().unwrap_key(br#"{"schema":null,"payload":"k"}"#, &Profile::default());
+    assert_eq!(key, Some(Some("k".into())));
 }

@@ -1,5 +1,6 @@
 //! Turns Kafka records into Parquet files (pure).
 
+pub mod admission;
 mod column;
 pub mod evolution;
 pub mod file;
@@ -85,11 +86,12 @@ pub fn convert(
     has_errors: bool,
     rows: &mut [Row],
 ) -> Converted {
-    let mut schema = prepare(schema, columns, settings, has_errors, rows);
+    let format = columns.apply(settings);
+    let mut schema = prepare(schema, columns, format, has_errors, rows);
     // Most batches change no profile, and need a single pass. A profile cannot grow for ever with the same rows.
     loop {
         let (layout, mut changes) = (columns.layout(), Changes::default());
-        let mut shredder = Shredder::new(&schema, &layout, settings.format);
+        let mut shredder = Shredder::new(&schema, &layout, format);
         let consumed = shredder.add(rows, &mut columns.profile, &mut changes);
         if changes.0.is_empty() {
             let (group, misfits) = shredder.finish(&schema);
@@ -103,15 +105,10 @@ pub fn convert(
     }
 }
 
-/// Applies the settings, and adds `_value` if the topic does not contain JSON.
-fn prepare(schema: &Schema, columns: &mut Columns, settings: &Settings, has_errors: bool, rows: &[Row]) -> Schema {
-    columns.declare(&settings.declarations);
-    // A later change would split the values of a field between two columns.
-    if !columns.has_rows {
-        columns.profile.keeps_envelopes = settings.keeps_envelopes || settings.format == Format::Raw;
-    }
+/// Returns the schema of the columns, with `_value` if the topic does not contain JSON.
+fn prepare(schema: &Schema, columns: &Columns, format: Format, has_errors: bool, rows: &[Row]) -> Schema {
     let mut schema = columns.schema(schema);
-    let is_raw = || match settings.format {
+    let is_raw = || match format {
         Format::Auto => !has_errors && columns.current.is_empty() && lacks_json(rows),
         format => format == Format::Raw,
     };

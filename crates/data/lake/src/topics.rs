@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{ClientError, Cluster, ConfigResourceType, TopicPartition};
+use columns::property::{CLUSTER_ID, DECLARATIONS, WIDENING};
 use config::Pattern;
 use parking_lot::Mutex;
 use protocol::ErrorCode;
@@ -15,9 +16,13 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
+use crate::error::LakeError;
+use crate::iceberg::metadata::Metadata;
 use crate::reader::Topic;
 use crate::settings::{self, Settings};
+use crate::worker::tables::Kind;
 use crate::worker::{self, Control, Handle, Shared};
+use crate::writer::newest_version;
 
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a request of the catalog waits for a discovery.
@@ -71,6 +76,10 @@ pub struct Selection {
 }
 
 impl Selection {
+    fn admits(&self, name: &str) -> bool {
+        is_topic_name(name) && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(name))
+    }
+
     /// Returns the warning for a cluster in which no topic is selected.
     fn advice(&self) -> &'static str {
         match self.pattern {
@@ -113,11 +122,16 @@ impl Supervisor {
 
     /// Never returns.
     pub async fn run(mut self) {
-        let mut waiting = Vec::new();
+        let (mut waiting, mut is_first) = (Vec::new(), true);
         loop {
             let mut problems = Vec::new();
             match self.find(&mut problems).await {
-                Ok(topics) => self.apply(topics, &mut problems).await,
+                Ok((cluster_id, topics)) => {
+                    self.apply(topics, &mut problems).await;
+                    if std::mem::take(&mut is_first) {
+                        self.resume_widenings(&cluster_id).await;
+                    }
+                }
                 Err(error) => problems.push(format!("cannot list the topics: {error}")),
             }
             problems.iter().filter(|problem| !self.warned.contains(problem)).for_each(|problem| warn!("{problem}"));
@@ -128,14 +142,14 @@ impl Supervisor {
         }
     }
 
-    async fn find(&mut self, problems: &mut Vec<String>) -> Result<Vec<(Topic, Settings)>, ClientError> {
-        let pattern = self.selection.pattern.as_ref();
+    /// Returns the id of the cluster, and its selected topics.
+    async fn find(&mut self, problems: &mut Vec<String>) -> Result<(String, Vec<(Topic, Settings)>), ClientError> {
         let metadata = self.cluster.metadata(None, false).await?;
         let cluster_id = metadata.cluster_id.unwrap_or_default();
         let exists = |code: i16| code != ErrorCode::UnknownTopicOrPartition.code();
         let listed = metadata.topics.into_iter().filter(|topic| !topic.is_internal && exists(topic.error_code));
         let mut ids: BTreeMap<_, _> = listed.filter_map(|topic| Some((topic.name?, topic.topic_id))).collect();
-        ids.retain(|name, _| is_topic_name(name) && pattern.is_none_or(|pattern| pattern.is_match(name)));
+        ids.retain(|name, _| self.selection.admits(name));
         let mut found = Vec::new();
         for result in self.cluster.call_any(&settings_request(ids.keys())).await?.results {
             let Some(id) = ids.remove(&result.resource_name) else { continue };
@@ -151,7 +165,7 @@ impl Supervisor {
         if found.is_empty() && problems.is_empty() {
             problems.push(self.selection.advice().to_owned());
         }
-        Ok(found)
+        Ok((cluster_id, found))
     }
 
     fn settings(&self, result: &DescribeConfigsResult) -> Result<Settings, String> {
@@ -174,7 +188,8 @@ impl Supervisor {
     async fn apply(&mut self, topics: Vec<(Topic, Settings)>, problems: &mut Vec<String>) {
         for handle in self.workers.all() {
             if handle.control.borrow().is_stopping || !topics.iter().any(|(topic, _)| *topic == handle.topic) {
-                self.retire(handle).await;
+                let has_successor = topics.iter().any(|(topic, _)| topic.name == handle.topic.name);
+                self.retire(handle, has_successor).await;
             }
         }
         let bytes_max = (BYTES_MAX / topics.len().max(1)).clamp(TOPIC_BYTES.0, TOPIC_BYTES.1);
@@ -188,20 +203,61 @@ impl Supervisor {
                 continue;
             }
             let control = Control { settings, bytes_max, wanted: None, is_stopping: false, is_retired: false };
-            match worker::spawn(self.workers.shared.clone(), self.for_workers.share_connections(), topic, control) {
-                Ok(handle) => drop(self.workers.handles.lock().insert(name, handle)),
-                Err(error) => problems.push(format!("cannot start a thread for topic {name}: {error}")),
+            if let Err(error) = self.spawn(topic, control) {
+                problems.push(format!("cannot start a thread for topic {name}: {error}"));
             }
         }
     }
 
-    /// Stops a worker. If it needs longer, the next discovery removes it.
-    async fn retire(&self, mut handle: Handle) {
-        handle.control.send_modify(|control| (control.is_stopping, control.is_retired) = (true, true));
-        if timeout(Duration::from_secs(1), async { while handle.status.changed().await.is_ok() {} }).await.is_ok() {
+    fn spawn(&mut self, topic: Topic, control: Control) -> std::io::Result<()> {
+        let handle = worker::spawn(self.workers.shared.clone(), self.for_workers.share_connections(), topic, control)?;
+        self.workers.handles.lock().insert(handle.topic.name.clone(), handle);
+        Ok(())
+    }
+
+    /// Finishes the widenings that a stop has interrupted, in the tables of deleted and disabled topics.
+    async fn resume_widenings(&mut self, cluster_id: &str) {
+        let store = &self.workers.shared.store;
+        let names = store.folders(&Kind::Records.folder(store)).await;
+        for name in names.inspect_err(|error| warn!("cannot list the tables: {error}")).unwrap_or_default() {
+            if let Err(error) = self.resume_widening(&name, cluster_id).await {
+                warn!("cannot check the table {name} for hidden columns: {error}");
+            }
+        }
+    }
+
+    async fn resume_widening(&mut self, name: &str, cluster_id: &str) -> Result<(), LakeError> {
+        // Another process can fill a table outside of the selection.
+        if !self.selection.admits(name) || self.workers.get(name).is_some() {
+            return Ok(());
+        }
+        let store = &self.workers.shared.store;
+        let version = newest_version(store, &Kind::Records.location(store, name)).await?;
+        if let Some((topic, settings)) = version.and_then(|it| unfinished(name, cluster_id, &it.metadata)) {
+            self.spawn(topic, Control { settings, bytes_max: 0, wanted: None, is_stopping: true, is_retired: true })?;
+        }
+        Ok(())
+    }
+
+    /// Stops a worker. If it needs longer, a later discovery removes it. A successor continues its widening, so new records do not wait.
+    async fn retire(&self, mut handle: Handle, has_successor: bool) {
+        // A long widening must not delay each discovery.
+        let is_widening = handle.control.borrow().is_retired && !has_successor;
+        let wait_max = if is_widening { Duration::ZERO } else { Duration::from_secs(1) };
+        handle.control.send_modify(|control| (control.is_stopping, control.is_retired) = (true, !has_successor));
+        if timeout(wait_max, async { while handle.status.changed().await.is_ok() {} }).await.is_ok() {
             self.workers.handles.lock().remove(&handle.topic.name);
         }
     }
+}
+
+/// Returns the topic of this cluster's table if a column is hidden, with settings that change no type and delete no row.
+fn unfinished(name: &str, cluster_id: &str, metadata: &Metadata) -> Option<(Topic, Settings)> {
+    let properties = Some(&metadata.properties).filter(|all| all.contains_key(WIDENING))?;
+    let cluster_id = properties.get(CLUSTER_ID).filter(|stored| *stored == cluster_id)?.clone();
+    let id = metadata.snapshot()?.summary.progress.topic_id.parse().ok()?;
+    let declarations = properties.get(DECLARATIONS).cloned().unwrap_or_default();
+    Some((Topic { name: name.to_owned(), id, cluster_id }, Settings { declarations, ..Settings::default() }))
 }
 
 fn settings_request<'a>(topics: impl Iterator<Item = &'a String>) -> DescribeConfigsRequest {

@@ -276,7 +276,7 @@ impl Worker {
         }
     }
 
-    /// No later worker would bring back the hidden columns of a retired table.
+    /// No other worker would bring back the hidden columns of a retired table before the next start.
     async fn finish_widening(&self, session: &mut Session, settings: &Settings) -> Result<()> {
         while session.tables.is_widening() && self.control.borrow().is_retired {
             session.tables.maintain().await?;
@@ -284,6 +284,8 @@ impl Worker {
                 break;
             }
             sleep(SHORT_PAUSE).await;
+            // Only this step commits the merges of the error table.
+            session.stage(settings).await?;
             self.commit(session, settings, None).await?;
         }
         Ok(())

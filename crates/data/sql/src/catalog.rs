@@ -5,10 +5,11 @@ use std::io;
 use std::time::Duration;
 
 use client::http::{Endpoint, Url};
-use columns::{Profile, property};
+use columns::{Declaration, Layout, Profile, property};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use crate::rows::{OTHER_VALUES, misfit_notice};
 use crate::tokens::literal;
 
 /// The catalog answers from its memory, unless it must commit first.
@@ -106,6 +107,17 @@ impl LakeTable {
         self.parsed(property::PROFILE)
     }
 
+    /// Returns the columns for the fields of the values, including the hidden columns.
+    pub fn layout(&self) -> Layout {
+        let declarations = Declaration::parse_list(self.property(property::DECLARATIONS).unwrap_or_default());
+        Layout::of(&self.profile().unwrap_or_default(), &declarations.unwrap_or_default())
+    }
+
+    /// Returns a property that is a number, or 0 without it.
+    pub fn count(&self, key: &str) -> u64 {
+        self.parsed(key).unwrap_or(0)
+    }
+
     /// Returns the number of values that did not fit, by the path of their column.
     pub fn misfits(&self) -> BTreeMap<String, u64> {
         self.parsed(property::MISFITS).unwrap_or_default()
@@ -116,13 +128,18 @@ impl LakeTable {
         self.parsed(property::WIDENING).unwrap_or_default()
     }
 
-    /// Returns a sentence for each reason why a query lacks rows or values.
-    pub fn notices(&self) -> Vec<String> {
+    /// Returns a sentence for each reason why a query of a topic's table lacks rows or values.
+    pub fn notices(&self, topic: &str) -> Vec<String> {
         let incomplete =
             self.property(property::INCOMPLETE_REASON).map(|why| format!("it can lack records, because {why}"));
         let hidden = self.widenings().into_iter().map(|(name, Widening { cause, files_left })| {
             format!("the column `{name}` is unavailable while it widens, because of {cause}. Files left: {files_left}")
         });
-        incomplete.into_iter().chain(hidden).chain(self.misfits().iter().map(crate::rows::misfit_notice)).collect()
+        let errors = Some(self.count(property::ERROR_ROWS)).filter(|count| *count > 0).map(|count| {
+            format!("it lacks {count} of the records, which were unreadable. lake.topics.{topic}.errors has them")
+        });
+        let raw = (self.count(property::RAW_ROWS) > 0).then(|| OTHER_VALUES.to_owned());
+        let notices = [incomplete, errors, raw].into_iter().flatten().chain(hidden);
+        notices.chain(self.misfits().iter().map(misfit_notice)).chain(self.layout().warnings()).collect()
     }
 }

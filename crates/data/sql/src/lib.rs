@@ -16,6 +16,7 @@ pub mod catalog;
 pub mod confinement;
 mod fields;
 pub mod names;
+pub mod pitfalls;
 pub mod program;
 pub mod query;
 pub mod rows;

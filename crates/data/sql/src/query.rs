@@ -60,15 +60,19 @@ impl Query {
         let attaches_lake = attaches && tokens.windows(2).any(|pair| pair[0].is(&["as"]) && pair[1].is(&["lake"]));
         let mut copied = 0;
         for (range, name) in tables(text, &tokens) {
+            if range.start < copied {
+                continue;
+            }
             let topic = names::resolve(name, existing);
-            query.topics.extend(topic.map(str::to_owned));
-            if let Some((end, table)) = lake_table(text, &range, &tokens).filter(|_| topic.is_none() && !attaches_lake)
-            {
+            // A topic can have the whole name.
+            let in_lake = lake_table(text, range.start, &tokens).filter(|(end, _)| topic.is_none() || *end > range.end);
+            if let Some((end, table)) = in_lake.filter(|_| !attaches_lake) {
                 query.lake_tables.push(table.to_owned());
                 query.text.extend([&text[copied..range.start], LAKE_PREFIX, &identifier(table)]);
                 copied = end;
                 continue;
             }
+            query.topics.extend(topic.map(str::to_owned));
             // With quotes, a misspelled topic is a missing table for DuckDB, and not a syntax error.
             let is_misspelled = range.len() == name.len() && is_only_valid_as_topic(name, attaches);
             if let Some(name) = topic.or(is_misspelled.then_some(name)) {
@@ -82,15 +86,13 @@ impl Query {
     }
 }
 
-/// Returns the end and the last part of `lake.topics.NAME`. A name in quotes follows the range.
-fn lake_table<'a>(text: &'a str, range: &Range<usize>, tokens: &'a [Token]) -> Option<(usize, &'a str)> {
-    let parts = text[range.clone()].split_at_checked(LAKE_PREFIX.len());
-    let (_, name) = parts.filter(|(prefix, _)| prefix.eq_ignore_ascii_case(LAKE_PREFIX))?;
-    if !name.is_empty() {
-        return Some((range.end, name));
-    }
-    let quoted = tokens.iter().find(|token| token.start == range.end && token.kind == Kind::Quoted)?;
-    Some((quoted.end(), quoted.unquoted()))
+/// Returns the end and the last part of `lake.topics.NAME`. Each part can have quotes.
+fn lake_table<'a>(text: &'a str, start: usize, tokens: &'a [Token]) -> Option<(usize, &'a str)> {
+    let [prefix @ .., last] = tokens[tokens.partition_point(|token| token.start < start)..].first_chunk::<5>()?;
+    let is_lake =
+        prefix.iter().zip(["lake", ".", "topics", "."]).all(|(it, part)| it.unquoted().eq_ignore_ascii_case(part));
+    let (range, name) = table_name(text, last);
+    (is_lake && !name.is_empty()).then_some((range.end, name))
 }
 
 /// Returns whether a name without quotes cannot be a table of DuckDB. A name of three parts starts with a database.
@@ -265,6 +267,9 @@ mod tests {
         let query = resolve(r#"from lake.topics.a, Lake.topics.x-y.z join lake.topics."b" t on true, c"#);
         assert_eq!(query.text, r#"from lake.topics."a", lake.topics."x-y.z" join lake.topics."b" t on true, "c""#);
         assert_eq!((query.lake_tables.join(" "), query.topics.join(" ")), ("a x-y.z b".into(), "c".into()));
+        for text in [r#"from "lake"."topics"."a""#, r#"from lake."topics".a"#] {
+            assert_eq!(resolve(text).text, r#"from lake.topics."a""#);
+        }
         assert!(resolve("attach 'yeoul' as lake (type iceberg); from lake.topics.a").lake_tables.is_empty());
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
 
 use columns::json::{Document, quote};
-use columns::{Declaration, Layout, OMITTED_FIELDS, Profile, Reader, property};
+use columns::{Declaration, Layout, Profile, Reader, property};
 use config::Overrides;
 use config::keys::topic::{YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE};
 use data_encoding::BASE64;
@@ -29,7 +29,8 @@ pub(crate) enum Content {
     Binary,
 }
 
-const OTHER_VALUES: &str = "some values are no valid JSON objects, so their columns are null. `_value` has them";
+pub(crate) const OTHER_VALUES: &str =
+    "some values are not valid JSON objects, so their columns are null. `_value` has them";
 
 /// A key and a value.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -79,14 +80,19 @@ impl Rows {
         let declared = own.or_else(|| table?.property(property::DECLARATIONS)).unwrap_or_default();
         let mut empty = Profile::default();
         empty.keeps_envelopes = settings.get(YEOUL_TABLE_ENVELOPE.name).is_some_and(|value| value.trim() == "none");
-        let profile = table.and_then(LakeTable::profile).filter(Profile::has_fields).unwrap_or(empty);
-        Rows { profile, declarations: Declaration::parse_list(declared).unwrap_or_default(), ..Rows::default() }
+        let mut profile = table.and_then(LakeTable::profile).filter(Profile::has_fields).unwrap_or(empty);
+        let declarations = Declaration::parse_list(declared).unwrap_or_default();
+        profile.admit(&declarations);
+        Rows { profile, declarations, ..Rows::default() }
     }
 
     /// Determines the columns after the last record. Returns whether all lines must pass through [`Rows::convert`].
     pub fn finish(&mut self) -> bool {
-        self.layout = Layout::of(&mut self.profile, &self.declarations);
-        !self.declarations.is_empty() || self.omits_fields() || self.profile.is_irregular() || !is_plain(&self.layout)
+        self.layout = Layout::of(&self.profile, &self.declarations);
+        !self.declarations.is_empty()
+            || self.layout.omits_fields
+            || self.profile.is_irregular()
+            || !is_plain(&self.layout)
     }
 
     /// Converts about 1 MiB of lines to the final types. Returns the number of written bytes, which is 0 at the end.
@@ -121,25 +127,15 @@ impl Rows {
         out.push_str("}\n");
     }
 
-    /// Whether some top-level fields exceed a limit, and are only in `_rest`.
-    pub fn omits_fields(&self) -> bool {
-        self.profile.omits_fields
-    }
-
-    /// Whether a query seems to compare the values of a mixed top-level column, which puts 9 above 100.
-    pub fn compares_mixed(&self, query: &str) -> bool {
-        let query = query.to_lowercase().replace([' ', '\n', '"'], "");
-        let is_compared =
-            |name: String| ["max(", "min(", "orderby"].iter().any(|it| query.contains(&format!("{it}{name}")));
-        let mut mixed = self.layout.columns().iter().filter(|it| matches!(it.kind, columns::Type::Mixed(_)));
-        mixed.any(|it| is_compared(it.name.to_lowercase()))
+    /// Whether the columns are null in some rows, because their values are not JSON objects.
+    pub fn has_raw_rows(&self) -> bool {
+        self.other_values != Content::Null && !self.layout.columns().is_empty()
     }
 
     /// Returns a sentence for each reason why the columns lack values.
     pub fn notices(&self) -> Vec<String> {
-        let has_other_values = self.other_values != Content::Null && !self.layout.columns().is_empty();
-        let others = [self.omits_fields().then_some(OMITTED_FIELDS), has_other_values.then_some(OTHER_VALUES)];
-        self.misfits.iter().map(misfit_notice).chain(others.into_iter().flatten().map(str::to_owned)).collect()
+        let raw = self.has_raw_rows().then(|| OTHER_VALUES.to_owned());
+        self.misfits.iter().map(misfit_notice).chain(self.layout.warnings()).chain(raw).collect()
     }
 
     /// Appends the line of a record.

@@ -12,10 +12,10 @@ use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 
 use clap::Args;
-use sql::catalog::Catalog;
+use sql::catalog::{Catalog, LakeTable};
 use sql::query::Query;
 use sql::scratch::Scratch;
-use sql::{names, view};
+use sql::{names, pitfalls, view};
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
 use yeoul_tools::terminal::failure::{Failure, say};
@@ -125,29 +125,24 @@ async fn answer(args: &SqlArgs, text: &str, scratch: &Scratch, duckdb: &DuckDb<'
     if query.lists_tables {
         views.extend(reader.user_topic_names().iter().map(|topic| view::placeholder(topic)));
     }
+    let mut layouts: Vec<_> = tables.iter().map(|it| ("Topic", &it.topic, it.rows.layout.clone())).collect();
     for name in BTreeSet::from_iter(&query.lake_tables) {
-        check_lake_table(&args.catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
+        let table = check_lake_table(&args.catalog, name, &reader.cluster_id).await.map_err(Failure::Failed)?;
+        layouts.push(("Table", name, table.layout()));
     }
     views.extend((!query.lake_tables.is_empty()).then(|| Catalog(&args.catalog).attach()));
     let answered = duckdb.query(&views, &query.text, args.output, &existing).await;
     let has_failed = matches!(answered, Err(Failure::Failed(_)));
-    tables.iter().filter(|table| has_failed || table.rows.compares_mixed(text)).for_each(explain_columns);
+    for (kind, name, layout) in layouts {
+        for notice in pitfalls::explain(&layout, text, has_failed) {
+            say(format_args!("{kind} `{name}`: {notice}."));
+        }
+    }
     answered
 }
 
-/// A renamed or mixed column is a likely reason for a failed query, or for an unexpected order.
-fn explain_columns(table: &Table) {
-    table
-        .rows
-        .layout
-        .notices()
-        .iter()
-        .take(10)
-        .for_each(|notice| say(format_args!("Topic `{}`: {notice}.", table.topic)));
-}
-
 /// Says what a table of the lake lacks, because DuckDB gives no sign.
-async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<(), String> {
+async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<LakeTable, String> {
     let failed = |why| {
         format!("Cannot load the table `{name}` from the catalog at {url}: {why}. Start `yeoul lake`, or set --catalog")
     };
@@ -159,8 +154,8 @@ async fn check_lake_table(url: &str, name: &str, cluster_id: &str) -> Result<(),
             "The table `{name}` at {url} belongs to another cluster. Check --catalog and --bootstrap-server"
         ));
     }
-    table.notices().iter().for_each(|notice| say(format_args!("Table `{name}`: {notice}.")));
-    Ok(())
+    table.notices(name).iter().for_each(|notice| say(format_args!("Table `{name}`: {notice}.")));
+    Ok(table)
 }
 
 /// Reads the topics for the prompt. DuckDB cannot request a topic later, so the default is all topics.

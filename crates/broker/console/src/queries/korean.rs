@@ -72,4 +72,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "This page reads only topics. For the lake's tables, use the command `yeoul sql`.",
         "이 페이지는 토픽만 읽습니다. 레이크의 테이블에는 `yeoul sql` 명령을 사용하세요.",
     ),
+    (
+        "Column {column} of {topic} has mixed values. They compare as text, so 9 is above 100. Declare a type in `yeoul.table.columns`.",
+        "{topic} 토픽의 {column} 열에는 여러 타입의 값이 섞여 있습니다. 텍스트로 비교하므로 9가 100보다 큽니다. `yeoul.table.columns`에 타입을 선언하세요.",
+    ),
 ];

@@ -12,7 +12,7 @@ use std::time::Instant;
 use metadata::Topic;
 use sql::query::Query;
 use sql::sandbox::{self, Export, Failure, Job};
-use sql::{names, program, view};
+use sql::{names, pitfalls, program, view};
 
 pub(crate) use self::run::Run;
 use crate::prelude::*;
@@ -71,6 +71,8 @@ struct Table {
     oversized: usize,
     #[serde(flatten)]
     gaps: Gaps,
+    /// The mixed columns and fields that the query may compare as text.
+    compared_as_text: BTreeSet<String>,
     columns: Vec<String>,
 }
 
@@ -150,12 +152,15 @@ async fn execute<T: Send + 'static>(
             let lines = read_lines(cx, &run, topic, LINES_BYTES_MAX / plan.topics.len() as u64).await?;
             views += &view::create(&topic.name, &lines.rows, &lines.paths);
             let (messages, complete, columns) = (lines.rows.count, lines.is_complete, view::columns(&lines.rows));
+            let (layout, text) = (lines.rows.layout.clone(), plan.text.clone());
+            let compared_as_text = run.block(cx, move |_| Ok(pitfalls::compared_as_text(&layout, &text))).await?;
             tables.push(Table {
                 topic: topic.name.to_string(),
                 messages,
                 complete,
                 oversized: lines.oversized,
-                gaps: Gaps::new(&lines.rows.misfits, lines.rows.omits_fields()),
+                gaps: Gaps::new(&lines.rows.misfits, &lines.rows.layout, lines.rows.has_raw_rows()),
+                compared_as_text,
                 columns,
             });
             inputs.extend(lines.paths);

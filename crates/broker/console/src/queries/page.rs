@@ -65,7 +65,15 @@ fn result(cx: &Context, text: &str, answer: &Answer) -> Markup {
             h2 #result { (t!(cx, "Result")) }
             @for table in answer.tables.iter().filter(|table| !table.complete) { (incomplete(cx, text, table)) }
             @for table in answer.tables.iter().filter(|table| table.oversized > 0) { (oversized(cx, table)) }
-            @for table in &answer.tables { (table.gaps.render(cx, &table.topic)) }
+            @for table in &answer.tables {
+                (table.gaps.render(cx, &table.topic))
+                @for column in &table.compared_as_text {
+                    div.note.warning {
+                        p { (t!(cx, "Column {column} of {topic} has mixed values. They compare as text, so 9 is above 100. Declare a type in `yeoul.table.columns`.",
+                            column = name(column), topic = name(&table.topic))) }
+                    }
+                }
+            }
             p.row {
                 span {
                     (t!(cx, "{rows} from {messages} in {seconds} s.", rows = rows, messages = messages, seconds = seconds))

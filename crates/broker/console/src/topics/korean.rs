@@ -380,6 +380,18 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "{topic} 토픽의 {column} 열에 맞지 않는 값: {count}개. 이 값은 합계에서 빠지며 `_rest`에 있습니다. `yeoul.table.columns`에서 타입을 바꾸세요.",
     ),
     (
+        "Some values of {topic} are not valid JSON objects. Sums miss them, and `_value` has them.",
+        "{topic} 토픽의 일부 값은 올바른 JSON 객체가 아닙니다. 이 값은 합계에서 빠지며 `_value`에 있습니다.",
+    ),
+    (
+        "No field of {topic} matches {path} in `yeoul.table.columns` yet. Check its spelling and its path.",
+        "`yeoul.table.columns`의 {path} 항목과 일치하는 필드가 아직 {topic} 토픽에 없습니다. 철자와 경로를 확인하세요.",
+    ),
+    (
+        "Messages that the lake could not read: {count}. Sums miss them, and table {table} has them.",
+        "레이크가 읽지 못한 메시지: {count}개. 이 메시지는 합계에서 빠지며 {table} 테이블에 있습니다.",
+    ),
+    (
         "Some fields of {topic} have no column, because their names are too many or too long. `_rest` has them.",
         "이름이 너무 많거나 길어서 {topic} 토픽의 일부 필드에는 열이 없습니다. 이 필드는 `_rest`에 있습니다.",
     ),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use chrono::DateTime;
-use columns::{Declaration, Layout, property};
+use columns::{Layout, property};
 use metadata::Topic;
 use sql::catalog::{Catalog, LakeTable};
 
@@ -35,6 +35,8 @@ struct TableState {
     missing_offsets: u64,
     /// Why the lake cannot bring the table up to date for a query, in English.
     delay: Option<String>,
+    /// The number of messages that are in the error table instead.
+    error_rows: u64,
     columns: Vec<TableColumn>,
     #[serde(flatten)]
     gaps: Gaps,
@@ -49,12 +51,16 @@ struct TableColumn {
     files_left: Option<u64>,
 }
 
-/// The values that are only in `_rest`.
+/// The reasons why columns lack values.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Gaps {
     pub misfits: Vec<Misfits>,
     /// Whether some fields have no column, because they exceed a limit.
     omits_fields: bool,
+    /// Whether some values are only in `_value`, because they are not JSON objects.
+    has_raw_rows: bool,
+    /// The paths in `yeoul.table.columns` that match no field.
+    unmatched_declarations: Vec<String>,
 }
 
 /// The values that do not fit the declared type of a column.
@@ -65,9 +71,10 @@ pub(crate) struct Misfits {
 }
 
 impl Gaps {
-    pub(crate) fn new(misfits: &BTreeMap<String, u64>, omits_fields: bool) -> Gaps {
+    pub(crate) fn new(misfits: &BTreeMap<String, u64>, layout: &Layout, has_raw_rows: bool) -> Gaps {
         let misfits = misfits.iter().map(|(column, count)| Misfits { column: column.clone(), count: *count });
-        Gaps { misfits: misfits.collect(), omits_fields }
+        let unmatched_declarations = layout.unmatched.iter().cloned().collect();
+        Gaps { misfits: misfits.collect(), omits_fields: layout.omits_fields, has_raw_rows, unmatched_declarations }
     }
 
     pub(crate) fn render(&self, cx: &Context, topic: &str) -> Markup {
@@ -76,6 +83,18 @@ impl Gaps {
                 div.note.warning {
                     p { (t!(cx, "Values that do not fit column {column} of {topic}: {count}. Sums miss them, and `_rest` has them. Change the type in `yeoul.table.columns`.",
                         column = name(column), topic = name(topic), count = cx.count(*count))) }
+                }
+            }
+            @if self.has_raw_rows {
+                div.note.warning {
+                    p { (t!(cx, "Some values of {topic} are not valid JSON objects. Sums miss them, and `_value` has them.",
+                        topic = name(topic))) }
+                }
+            }
+            @for path in &self.unmatched_declarations {
+                div.note.warning {
+                    p { (t!(cx, "No field of {topic} matches {path} in `yeoul.table.columns` yet. Check its spelling and its path.",
+                        topic = name(topic), path = name(path))) }
                 }
             }
             @if self.omits_fields {
@@ -103,9 +122,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<TopicTable> {
 }
 
 fn state(topic: &str, table: &LakeTable) -> TableState {
-    let (mut profile, widenings) = (table.profile().unwrap_or_default(), table.widenings());
-    let declarations = Declaration::parse_list(table.property(property::DECLARATIONS).unwrap_or_default());
-    let layout = Layout::of(&mut profile, &declarations.unwrap_or_default());
+    let (layout, widenings) = (table.layout(), table.widenings());
     let columns = layout.columns().iter().map(|column| TableColumn {
         name: column.name.clone(),
         r#type: column.kind.to_string(),
@@ -115,10 +132,11 @@ fn state(topic: &str, table: &LakeTable) -> TableState {
     TableState {
         name: format!("lake.topics.{}", sql::tokens::identifier(topic)),
         complete_as_of_ms: complete.map(|time| time.timestamp_millis()),
-        missing_offsets: table.property(property::MISSING_OFFSETS).and_then(|count| count.parse().ok()).unwrap_or(0),
+        missing_offsets: table.count(property::MISSING_OFFSETS),
+        error_rows: table.count(property::ERROR_ROWS),
         delay: table.property(property::INCOMPLETE_REASON).map(str::to_owned),
         columns: columns.collect(),
-        gaps: Gaps::new(&table.misfits(), profile.omits_fields),
+        gaps: Gaps::new(&table.misfits(), &layout, table.count(property::RAW_ROWS) > 0),
     }
 }
 
@@ -128,6 +146,12 @@ fn render(cx: &Context, view: &TopicTable) -> Page {
             @if let Some(table) = &view.table {
                 h2 { (name(&table.name)) }
                 (freshness(cx, table))
+                @if table.error_rows > 0 {
+                    div.note.warning {
+                        p { (t!(cx, "Messages that the lake could not read: {count}. Sums miss them, and table {table} has them.",
+                            count = cx.count(table.error_rows), table = name(&format!("{}.errors", view.topic.name)))) }
+                    }
+                }
                 (table.gaps.render(cx, &view.topic.name))
                 (column_list(cx, table))
             } @else if view.catalog_answers {

@@ -39,6 +39,11 @@ pub struct ColumnStatistics {
 }
 
 impl DataFile {
+    /// Returns the number of rows in which a top-level column is not null. `None` if the file lacks the column.
+    pub fn values(&self, id: i32) -> Option<i64> {
+        Some(self.rows - self.columns.iter().find(|column| column.id == id)?.nulls?)
+    }
+
     /// Returns the newest `_timestamp` in milliseconds since 1970.
     pub fn timestamp_max_ms(&self) -> Option<i64> {
         let upper = self.columns.iter().find(|column| column.id == id::TIMESTAMP)?.upper.as_deref()?;

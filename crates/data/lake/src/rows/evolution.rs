@@ -8,17 +8,22 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use columns::{Column, Declaration, HIDDEN_PREFIX, Layout, OMITTED_FIELDS, Profile, property};
+use columns::{Column, Declaration, HIDDEN_PREFIX, Layout, Profile, property};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Misfits;
 use super::column::leaves;
 use crate::iceberg::manifest::DataFile;
-use crate::iceberg::schema::{Field, Nested, Primitive, Schema, Type};
+use crate::iceberg::schema::{Field, Nested, Primitive, Schema, Type, id};
+use crate::settings::{Format, Settings};
 
 /// The property with [`Columns`] as JSON.
 pub const STATE: &str = "yeoul.column-state";
+
+const NEW_DECLARATIONS: &str = "a change of yeoul.table.columns";
+const FROZEN_FORMAT: &str = "the table has rows, so it ignores the change of yeoul.table.format to or from `raw`. To apply the change, \
+    stop the lake and delete the folders topics/TOPIC and errors/TOPIC. That loses the rows that the topic no longer has";
 
 /// Why columns may have to widen, by the name of their JSON field.
 pub type Causes = HashMap<String, String>;
@@ -60,16 +65,21 @@ pub struct Columns {
     pub current: Vec<Stored>,
     /// The predecessors of the hidden columns. A file has at most one predecessor of each.
     pub retired: Vec<Stored>,
-    /// The fields without a column that have values in `_rest`. `None` if any field can have such values.
+    /// The profile's fields without a column that have values in `_rest`. `None` if any field can have such values.
     pub in_rest: Option<BTreeSet<String>>,
     /// Ids are never used again, because files can still have the column.
     pub last_id: i32,
     pub has_rows: bool,
+    /// Whether the rows have the format `raw`. `None` before the first conversion.
+    pub is_raw: Option<bool>,
     /// Whether the table is older than profiles, and its profile is not built yet.
     pub needs_scan: bool,
     /// Lines for the log. The caller removes them.
     #[serde(skip)]
     pub warnings: Vec<String>,
+    /// The warnings of lasting conditions, which are not logged again.
+    #[serde(skip)]
+    pub warned: BTreeSet<String>,
 }
 
 impl Columns {
@@ -89,15 +99,18 @@ impl Columns {
             let left = files.iter().filter(|file| self.needs_scan || lacks(file)).count();
             (stored.column.name.clone(), json!({"cause": stored.cause, "files-left": left}))
         });
+        let raw_rows: i64 =
+            files.iter().filter(|_| !self.current.is_empty()).filter_map(|file| file.values(id::VALUE)).sum();
         let values = [
             (STATE, json!(self).to_string()),
             (property::PROFILE, json!(self.profile).to_string()),
             (property::DECLARATIONS, self.declarations.clone()),
             (property::MISFITS, serde_json::Value::from_iter(misfits).to_string()),
+            (property::RAW_ROWS, raw_rows.to_string()),
             (property::WIDENING, serde_json::Value::from_iter(widening).to_string()),
         ];
         for (key, value) in values {
-            if matches!(&*value, "" | "{}") {
+            if matches!(&*value, "" | "{}" | "0") {
                 properties.remove(key)
             } else {
                 properties.insert(key.to_owned(), value)
@@ -128,17 +141,47 @@ impl Columns {
         move |file| tests.iter().any(|lacks| lacks(file))
     }
 
+    /// Applies the settings as far as the existing rows allow, and returns the format for new rows.
+    pub fn apply(&mut self, settings: &Settings) -> Format {
+        self.declare(&settings.declarations);
+        let wants_raw = settings.format == Format::Raw;
+        // A later change of either setting would split the values of a field between two columns.
+        if !self.has_rows {
+            self.profile.keeps_envelopes = settings.keeps_envelopes || wants_raw;
+        }
+        if !self.has_rows || (wants_raw && !self.profile.has_fields()) {
+            self.is_raw = None;
+        }
+        if *self.is_raw.get_or_insert(wants_raw) == wants_raw {
+            return settings.format;
+        }
+        self.warn_once(FROZEN_FORMAT.to_owned());
+        if wants_raw { Format::Auto } else { Format::Raw }
+    }
+
+    fn warn_once(&mut self, warning: String) {
+        if self.warned.insert(warning.clone()) {
+            self.warnings.push(warning);
+        }
+    }
+
+    /// Calls [`Profile::admit`] with a valid value of `yeoul.table.columns`.
+    pub fn admit(&mut self, declarations: &str) -> bool {
+        self.profile.admit(&Declaration::parse_list(declarations).unwrap_or_default())
+    }
+
     /// Applies a valid value of `yeoul.table.columns`.
     pub fn declare(&mut self, declarations: &str) {
         if self.declarations != declarations {
             self.declarations = declarations.to_owned();
-            self.evolve(&Causes::new(), "a change of yeoul.table.columns");
+            self.admit(declarations);
+            self.evolve(&Causes::new(), NEW_DECLARATIONS);
         }
     }
 
     /// Makes the columns follow the profile and the declarations.
     pub fn evolve(&mut self, causes: &Causes, other_cause: &str) {
-        let layout = Layout::of(&mut self.profile, &Declaration::parse_list(&self.declarations).unwrap_or_default());
+        let layout = Layout::of(&self.profile, &Declaration::parse_list(&self.declarations).unwrap_or_default());
         self.warnings.extend(layout.notices().difference(&self.layout().notices()).cloned());
         let mut earlier: HashMap<_, _> = self.current.drain(..).map(|it| (it.column.field.clone(), it)).collect();
         for column in layout.columns() {
@@ -146,10 +189,8 @@ impl Columns {
             let stored = self.successor(earlier.remove(&column.field), column.clone(), cause);
             self.current.push(stored);
         }
-        if self.profile.omits_fields && (self.in_rest.is_some() || self.needs_scan) {
-            self.warnings.push(OMITTED_FIELDS.to_owned());
-        }
-        self.in_rest = (!self.profile.omits_fields).then_some(layout.untyped);
+        layout.warnings().for_each(|warning| self.warn_once(warning));
+        self.in_rest = Some(layout.untyped);
     }
 
     fn successor(&mut self, mut old: Option<Stored>, column: Column, cause: &str) -> Stored {
@@ -235,9 +276,14 @@ impl Columns {
 }
 
 fn widening_warning(column: &Column, cause: &str) -> String {
+    let advice = if cause == NEW_DECLARATIONS {
+        ""
+    } else {
+        ". Wait for that, or fix its type in yeoul.table.columns to prevent further changes"
+    };
     format!(
         "the column `{}` becomes {:.200}, because of {cause}. Queries of this column fail until the lake has rewritten the table's \
-         files. Wait for that, or fix its type in yeoul.table.columns to prevent further changes",
+         files{advice}",
         column.name,
         column.kind.to_string()
     )

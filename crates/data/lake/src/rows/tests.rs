@@ -47,6 +47,9 @@ impl Files {
 
     fn declare(mut self, declarations: &str) -> Files {
         self.settings.set("yeoul.table.columns", declarations).unwrap();
+        if let Some(admission) = admission::Admission::begin(&mut self.columns, declarations) {
+            self.files.iter().for_each(|file| admission.scan(&mut self.columns, file.clone()).unwrap());
+        }
         self.columns.declare(declarations);
         Files { schema: self.columns.schema(&self.schema), ..self }
     }
@@ -160,6 +163,7 @@ fn a_merge_fills_new_nested_fields_of_old_rows_with_nulls() {
 #[test]
 fn the_last_value_of_a_repeated_name_counts() {
     assert_eq!(Files::new(&[]).add(&[r#"{"c":7,"s":{"a":1,"a":2},"c":8}"#]).rows(), ["c=8 s={a: 2}"]);
+    assert_eq!(Files::new(&[]).add(&[r#"{"a":[],"a":null}"#]).add(&[r#"{"a":[1]}"#]).rewrite().rows(), ["", "a=[1]"]);
 }
 
 #[test]
@@ -169,6 +173,44 @@ fn fields_beyond_the_limit_go_to_rest_with_a_warning_until_they_are_declared() {
     assert_eq!(table.columns.warnings, [columns::OMITTED_FIELDS]);
     assert!(table.rows()[0].ends_with(r#"f499=499 _rest="{"f500":500}""#));
     assert!(table.declare("f500:long").rewrite().rows()[0].ends_with("f499=499 f500=500"));
+}
+
+#[test]
+fn a_declaration_finds_nested_fields_and_other_spellings_beyond_the_limit() {
+    let members: String = (0..500).map(|number| format!(r#""f{number}":null,"#)).collect();
+    let value = format!(r#"{{{members}"Price":1,"l":[{{"p":2,"q":3}}]}}"#);
+    let (new, declarations) = (|| Files::new(&[]), "price:double,l.p:double");
+    for table in [new().add(&[&value]).declare(declarations), new().declare(declarations).add(&[&value])] {
+        assert_eq!(table.rewrite().rows(), ["Price=1.0 l=[{p: 2.0, q: 3}]"]);
+    }
+}
+
+#[test]
+fn a_new_field_needs_no_rewrite_after_a_name_that_was_too_long() {
+    let table = Files::new(&[]).add(&[&format!(r#"{{"{}":1}}"#, "x".repeat(256))]).add(&[r#"{"a":1}"#]);
+    assert_eq!(table.columns.hidden().count(), 0);
+}
+
+#[test]
+fn a_table_with_rows_ignores_a_change_to_or_from_raw_and_warns_once() {
+    for (before, after) in [("auto", "raw"), ("raw", "json")] {
+        let value = [r#"{"a":1}"#];
+        let mut table = Files::new(&[("yeoul.table.format", before)]).add(&value).rewrite();
+        table.settings.set("yeoul.table.format", after).unwrap();
+        let table = table.add(&value).add(&value);
+        assert_eq!((&table.rows()[2], table.columns.warnings.len()), (&table.rows()[0], 1));
+    }
+}
+
+#[test]
+fn a_timestamp_of_debezium_fits_a_declared_zone_in_old_and_new_rows() {
+    let value = [r#"{"schema":{"type":"int64","name":"io.debezium.time.MicroTimestamp"},"payload":5}"#];
+    let mut table = Files::new(&[]).add(&value);
+    for declarations in ["payload:timestamptz(us)", "payload:timestamptz", ""] {
+        table = table.declare(declarations).add(&value).rewrite();
+        let column = table.merged().1.columns.remove(0);
+        assert_eq!((column.nulls, column.upper), (Some(0), Some(5_i64.to_le_bytes().into())));
+    }
 }
 
 #[test]

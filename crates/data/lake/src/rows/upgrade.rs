@@ -46,7 +46,7 @@ fn kind(stored: &Type) -> columns::Type {
     match stored {
         Type::Primitive(kind) => {
             let form = if *kind == Primitive::String || kind.is_time() { Form::Quoted } else { Form::Bare };
-            columns::Type::Scalar(Scalar { kind: *kind, unit_ns: None, form })
+            columns::Type::Scalar(Scalar::new(*kind, form))
         }
         Type::Nested(Nested::Struct { fields }) => {
             columns::Type::Struct(Layout::new(fields.iter().map(column).collect()))

@@ -5,7 +5,8 @@ mod tests;
 
 use std::sync::Arc;
 
-use columns::property::CLUSTER_ID;
+use bytes::Bytes;
+use columns::property::{CLUSTER_ID, ERROR_ROWS};
 use tracing::{info, warn};
 
 use super::Shared;
@@ -15,6 +16,7 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::{Metadata, Position, Progress};
 use crate::iceberg::schema::Schema;
 use crate::reader::Topic;
+use crate::rows::admission::Admission;
 use crate::rows::evolution::{Columns, STATE};
 use crate::rows::file::FileWriter;
 use crate::rows::{self, Row, upgrade};
@@ -179,6 +181,17 @@ fn check_cluster(metadata: &Metadata, topic: &Topic) -> Result<()> {
     }
 }
 
+/// Returns `None` for a damaged file, which must not stop the table.
+async fn read_for_scan(store: &Store, file: &DataFile) -> Result<Option<Bytes>> {
+    match read_data_file(store, &file.path).await {
+        Err(error @ LakeError::Damaged(_)) => {
+            warn!("{error}");
+            Ok(None)
+        }
+        content => content.map(Some),
+    }
+}
+
 fn has_advanced(committed: &Progress, read: &Progress) -> bool {
     !read.partitions.is_empty() && committed != read
 }
@@ -217,18 +230,41 @@ impl Tables {
         }
         records.commit_columns(now_ms()).await?;
         warn!("an earlier version wrote this table. It gets new rows after the lake has read all its files once");
+        records.columns.admit(&settings.declarations);
         for file in records.writer.table.files() {
             let _permit = self.shared.large_merges.acquire().await;
             if must_stop() {
                 return Ok(false);
             }
-            match read_data_file(&self.shared.store, &file.path).await {
-                Err(error @ LakeError::Damaged(_)) => warn!("{error}"),
-                content => upgrade::scan(&mut records.columns, content?)?,
+            if let Some(content) = read_for_scan(&self.shared.store, file).await? {
+                upgrade::scan(&mut records.columns, content)?;
             }
         }
         upgrade::finish(&mut records.columns, &settings.declarations);
         records.commit_columns(now_ms()).await.map(|()| true)
+    }
+
+    /// Completes the profile if new declarations can name a field that it has omitted.
+    async fn admit(&mut self, declarations: &str) -> Result<()> {
+        let Some(admission) = Admission::begin(&mut self.records.columns, declarations) else { return Ok(()) };
+        warn!("the table gets new rows after the lake has searched all its files for the newly declared fields");
+        self.write_paced().await?;
+        let Maintained { writer, staged, columns, .. } = &mut self.records;
+        for file in writer.table.files().map(|file| &**file).chain(&*staged) {
+            let _permit = self.shared.large_merges.acquire().await;
+            if let Some(content) = read_for_scan(&self.shared.store, file).await? {
+                admission.scan(columns, content)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of rows in the error table, if the property of the topic's table differs.
+    fn changed_error_rows(&self) -> Option<i64> {
+        let count: i64 = self.errors.iter().flat_map(|errors| errors.writer.table.files()).map(|file| file.rows).sum();
+        let stored =
+            self.records.writer.table.metadata.properties.get(ERROR_ROWS).and_then(|it| it.parse::<i64>().ok());
+        (stored.unwrap_or(0) != count).then_some(count)
     }
 
     pub fn is_widening(&self) -> bool {
@@ -260,6 +296,7 @@ impl Tables {
 
     pub fn needs_upkeep(&self, settings: &Settings) -> bool {
         self.records.columns.declarations != settings.declarations
+            || self.changed_error_rows().is_some()
             || self.each().any(|table| table.needs_upkeep(settings))
     }
 
@@ -269,6 +306,7 @@ impl Tables {
 
     /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no error.
     pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
+        self.admit(&settings.declarations).await?;
         // A query of an idle topic must not wait for the conversions of other topics.
         let permit = if rows.is_empty() { None } else { Some(self.shared.conversions.acquire().await) };
         self.records.stage(&mut rows, settings, self.errors.is_some())?;
@@ -291,6 +329,9 @@ impl Tables {
 
     /// Commits the staged rows and the progress after them.
     pub async fn commit(&mut self, progress: &Progress, settings: &Settings) -> Result<()> {
+        if let Some(count) = self.changed_error_rows() {
+            self.set_property(ERROR_ROWS, count.to_string());
+        }
         self.records.commit(progress.clone(), settings).await
     }
 

@@ -35,6 +35,23 @@ async fn staged_rows_share_a_file_until_the_schema_grows_and_only_a_commit_store
     assert_eq!(Vec::from_iter(tables.each().map(rows_of)), [vec![2, 1], vec![1]]);
 }
 
+#[tokio::test]
+async fn a_declaration_finds_an_omitted_field_in_committed_and_staged_rows() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+    let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
+    let mut tables = Tables::open(Arc::new(Shared::new(store, Duration::MAX, 1)), &topic).await.unwrap();
+    let (name, mut settings) = ("x".repeat(256), Settings::default());
+    for (offset, member) in [(0, "a"), (1, "b")] {
+        tables.commit(&Progress::default(), &settings).await.unwrap();
+        let value = format!(r#"{{"{name}":{{"{member}":1}}}}"#).leak();
+        tables.stage(vec![row(offset, value)], "id", &settings).await.unwrap();
+    }
+    settings.declarations = format!("{name}.a:double");
+    tables.stage(Vec::new(), "id", &settings).await.unwrap();
+    assert_eq!(tables.records.columns.hidden().next().unwrap().column.kind.to_string(), "struct<a: double, b: long>");
+}
+
 /// Stores the schema and the files that the last version without profiles wrote for these values, with `t:timestamptz`:
 ///
 /// ```json
