@@ -41,15 +41,16 @@ def is_alive(process_id):
 class LocalCluster:
     """Three combined nodes and a broker. The path has a blank, and is too long for the address of a socket."""
 
-    def __init__(self, home):
-        self.data, self.output = home / ("여울 cluster" + "s" * 100), home / "cluster.out"
+    def __init__(self, home, nodes=NODES):
+        self.nodes = nodes
+        self.data, self.output = home / (f"여울 {len(nodes)} cluster" + "s" * 100), home / "cluster.out"
         free = free_ports(64)
         self.port = next(port for port in free if set(range(port, port + CONSOLE_OFFSET + len(NODES) + 1)) <= set(free))
-        self.brokers = ",".join(f"127.0.0.1:{self.port + 2 * (node - 1)}" for node in NODES)
+        self.brokers = ",".join(f"127.0.0.1:{self.port + 2 * (node - 1)}" for node in nodes)
         self.process, self.mark = None, 0
 
     def start(self):
-        flags = [f"--data={self.data}", f"--port={self.port}", f"--nodes={len(NODES)}", *(f"--override={pair}" for pair in OVERRIDES)]
+        flags = [f"--data={self.data}", f"--port={self.port}", f"--nodes={len(self.nodes)}", *(f"--override={pair}" for pair in OVERRIDES)]
         with open(self.output, "wb") as output:
             self.process = subprocess.Popen([yeoul_binary(), "local-cluster", "start", *flags], stdout=output, stderr=output)
         self.mark = 0
@@ -252,6 +253,29 @@ def ctrl_c_stops_all_nodes_cleanly_even_if_paused(cluster):
     same(list(cluster.data.glob("*/data/yeoul.journal")), [])
 
 
+def narrates_the_work_of_the_witness(cluster):
+    cluster.start()
+    same([node["role"] for node in cluster.status()], ["broker", "broker", "witness"])
+    cluster.create("pair", "1:2")
+    cluster.change("kill", 2)
+    cluster.wait_for_line("the witness stores .* of pair-0")
+    cluster.change("restart", 2)
+    cluster.wait_for_line("discarded its records of pair-0")
+
+
+def all_subcommands_work_with_a_witness(cluster):
+    for leave, come_back in (("pause", "resume"), ("stop", "restart"), ("kill", "restart")):
+        cluster.change(leave, 3)
+        cluster.wait_for_line("the witness is away")
+        contains(cluster.change(come_back, 3), "node 3 runs")
+    contains(cluster.command("add"), f"{cluster.brokers},127.0.0.1:{cluster.port + 6} --execute")
+    cluster.command("remove", 4)
+    contains(cluster.command("remove", 3, code=1), "also a controller")
+    cluster.command("stop")
+    same(cluster.process.wait(SECONDS_MAX), 0)
+    cluster.start()
+
+
 STEPS = [
     rejects_mistakes_before_it_writes_files,
     starts_and_prints_commands_that_work,
@@ -272,10 +296,15 @@ STEPS = [
 
 
 def run_all(suite, home):
+    run_steps(suite, LocalCluster(home), STEPS)
+    further = [all_subcommands_work_with_a_witness] if suite.nightly("all subcommands of local-cluster with a witness") else []
+    run_steps(suite, LocalCluster(home, [1, 2]), [narrates_the_work_of_the_witness, *further])
+
+
+def run_steps(suite, cluster, steps):
     """Ends at the first failure, because each step needs the state of the previous step."""
-    cluster = LocalCluster(home)
     try:
-        if not all(suite.step(f"local cluster: {step.__name__.replace('_', ' ')}", step, cluster) for step in STEPS):
+        if not all(suite.step(f"local cluster: {step.__name__.replace('_', ' ')}", step, cluster) for step in steps):
             for log in filter(Path.exists, [cluster.output, *sorted(cluster.data.glob("*/server.log"))]):
                 print(f"-- last lines of {log.parent.name}/{log.name}:\n{log.read_text()[-2500:]}", flush=True)
     finally:

@@ -447,10 +447,12 @@ def authority_names(home):
     check(subject("first-authority") != subject("second-authority"), "two authorities have the same name")
 
 
-def initialized(home, tools, nodes):
+def initialized(home, tools, brokers, witnesses=0):
     """Runs the commands that `yeoul security init` prints, and then other clients with its files."""
-    home, port = home / f"init {nodes}", free_range(10 * nodes)
-    words = [yeoul_binary(), "security", "init", home, "--port", port, *(["--nodes", ",".join(["127.0.0.1"] * nodes)] if nodes > 1 else [])]
+    nodes = brokers + witnesses
+    home, port = home / f"init {brokers}", free_range(10 * nodes)
+    words = [yeoul_binary(), "security", "init", home, "--port", port, *(["--nodes", ",".join(["127.0.0.1"] * brokers)] if brokers > 1 else [])]
+    words += ["--witness", "127.0.0.1"] * witnesses
     code, said = call(*words)
     check(code == 0, f"init exited with {code}: {said}")
     contents = lambda: {path: path.read_bytes() for path in home.rglob("*") if path.is_file() and "data" not in path.relative_to(home).parts}  # noqa: E731
@@ -460,16 +462,21 @@ def initialized(home, tools, nodes):
     commands = [shlex.split(line, comments=True) for line in said.splitlines() if line.startswith(f"  {yeoul_binary()} ")]
     with contextlib.ExitStack() as stack:
         log = stack.enter_context(open(home / "log", "ab"))
+        servers = []
         for command in commands[:nodes]:
             server = stack.enter_context(subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log))
             stack.callback(server.kill)
-        wait_until(lambda: (home / "log").read_text().count("serving clients listener=CLIENTS") == nodes, SECONDS_MAX, "all nodes serve clients")
+            servers.append(server)
+        wait_until(lambda: (home / "log").read_text().count("serving clients listener=CLIENTS") == brokers, SECONDS_MAX, "all brokers serve clients")
+        wait_until(lambda: (home / "log").read_text().count("the witness is ready") == witnesses, SECONDS_MAX, "the witness is ready")
         for command in commands[nodes:]:
             code, said = call(*command)
             check(code == 0, f"{command} failed: {said}")
         for name, offset in (("client", 0), ("certificate", 2)):
             code, out, error = tools.call(TOPICS, ["--bootstrap-server", f"localhost:{port + offset}", "--command-config", f"{home}/{name}.properties", "--list"], "")
             check(code == 0 and "orders" in out, f"Kafka's tool fails with {name}.properties: {out}{error}")
+        if witnesses:
+            servers[1].kill()
         (home / "record").write_text("hello")
         kcat = ["kcat", "-F", home / "librdkafka.properties", "-q"]
         as_shop = ["-X", "sasl.username=shop", "-X", "sasl.password=CHOOSE-ONE"]
@@ -506,3 +513,4 @@ def run(suite):
         suite.step("each authority of security init has its own name", authority_names, home)
         suite.step("security init gives a working broker", initialized, home, tools, 1)
         suite.step("security init gives a working cluster", initialized, home, tools, 3)
+        suite.nightly_step("security init gives two brokers and a witness that survive a kill", initialized, home, tools, 2, 1)

@@ -10,12 +10,12 @@ from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.harness.broker import default_kind
-from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, Cluster
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, Cluster
 from tests.harness.replica_logs import check_equal_logs
 from tests.harness.suite import NIGHTLY, Suite
 from tests.replication.cluster import (
     admin, bad_machines, consumer_groups, damage, elections, failover, lagging, lost_quorum, mixed, nearest, outages, reassignments, rebalancing,
-    replication, reports, transactions, voters)
+    replication, reports, shapes, takeover, transactions, voters, witness)
 
 KAFKA, TESTED = "apache-kafka", default_kind()
 # The scenarios of Yeoul mostly wait, but JVMs need the CPU.
@@ -27,6 +27,8 @@ Layout = namedtuple("Layout", "scenarios roles properties kinds configure", defa
 LAYOUTS = {
     "mixed, Kafka controls": Layout(mixed.SCENARIOS + admin.MIXED_SCENARIOS, [COMBINED, BROKER, BROKER], kinds=[KAFKA, TESTED, TESTED]),
     "rebalancing": Layout(rebalancing.SCENARIOS, [COMBINED] * 3, rebalancing.PROPERTIES, configure=rebalancing.configure),
+    "witness": Layout(witness.SCENARIOS, WITH_WITNESS, witness.PROPERTIES, ["yeoul"] * 3),
+    "shapes, defaults": Layout([shapes.defaults], WITH_WITNESS, {}, ["yeoul"] * 3, shapes.use_defaults),
     "damage": Layout(damage.SCENARIOS, SEPARATE, damage.PROPERTIES, ["yeoul"] * 4),
     "elections": Layout(elections.SCENARIOS, SEPARATE),
     "transactions": Layout(transactions.SCENARIOS, SEPARATE, transactions.PROPERTIES),
@@ -42,6 +44,7 @@ LAYOUTS = {
     "reassignments": Layout(reassignments.SCENARIOS, SEPARATE, reassignments.PROPERTIES, configure=admin.configure),
     "lagging": Layout(lagging.SCENARIOS, SEPARATE, lagging.PROPERTIES),
     "voters, growth": Layout([voters.grow_and_shrink], [COMBINED], voters.PROPERTIES, ["yeoul"]),
+    "takeover": Layout([takeover.take_over], [COMBINED] * 2, takeover.PROPERTIES, ["yeoul"] * 2),
     "voters, unfit": Layout([voters.unfit_voters], [COMBINED], kinds=["yeoul"]),
     "voters, replaced": Layout([voters.static_voter, voters.dynamic_voter], [COMBINED] * 3, voters.PROPERTIES, ["yeoul"] * 3),
     "voters, separate roles": Layout([voters.refusals, voters.separate_controller], [BROKER] * 2 + [CONTROLLER] * 3, {}, ["yeoul"] * 5, voters.format_dynamic),
@@ -57,6 +60,12 @@ LONG_LAYOUTS = {
     "bad machines, separate roles": Layout(bad_machines.BROKER_SCENARIOS, SEPARATE, bad_machines.PROPERTIES, ["yeoul"] * 4),
     "bad machines, combined roles": Layout(bad_machines.NODE_SCENARIOS, [COMBINED] * 3, kinds=["yeoul"] * 3),
     "bad machines, lost replicas": Layout([bad_machines.lost_replicas], SEPARATE, {"offsets.topic.num.partitions": 1}, ["yeoul"] * 4),
+    "witness, disks": LAYOUTS["witness"]._replace(scenarios=witness.DISK_SCENARIOS),
+    "witness, setups": LAYOUTS["witness"]._replace(scenarios=witness.SETUP_SCENARIOS),
+    "shapes, growth": Layout([shapes.growth], [COMBINED], kinds=["yeoul"]),
+    "shapes, static": LAYOUTS["shapes, defaults"]._replace(scenarios=[shapes.replaced_nodes, shapes.promotion]),
+    "shapes, dynamic": Layout([shapes.replaced_nodes, shapes.new_id], WITH_WITNESS, {}, ["yeoul"] * 3, voters.format_dynamic),
+    "shapes, demotion": Layout([shapes.demotion], [COMBINED] * 3, {}, ["yeoul"] * 3, shapes.use_defaults),
     "racing aborts": Layout([transactions.racing_aborts], SEPARATE, transactions.PROPERTIES, ["yeoul"] * 4),
     "five voters": Layout(failover.QUORUM_SCENARIOS, [BROKER] + [CONTROLLER] * 5),
 }

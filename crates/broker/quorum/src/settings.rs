@@ -79,7 +79,8 @@ impl QuorumSettings {
         let values = config.values();
         let defaults = QuorumSettings::new(config.node.id, directory_id, config.node.voters.clone());
         QuorumSettings {
-            auto_join: values.get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE),
+            // A witness joins after its registration. A rejected witness would otherwise remain as a dead voter.
+            auto_join: values.get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) && !config.node.roles.witness,
             log_config: LogConfig {
                 segment_bytes: u32::try_from(values.get(METADATA_LOG_SEGMENT_BYTES))
                     .unwrap_or(defaults.log_config.segment_bytes),

@@ -97,6 +97,7 @@ impl ActiveController {
         let broker_epoch = record.broker_epoch;
         if witness::is_witness(request) && known.is_none() {
             records.push(witness::feature_record(true));
+            records.extend(crate::witness_defaults::raised_minimums(context));
         }
         records.push(record.into());
         self.sessions.forget_unregistered(image);

@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::{check_collision, duplicate_names, validate_topic_name};
-use crate::{Context, Decision, RECORDS_MAX, Refusal};
+use crate::{Context, Decision, RECORDS_MAX, Refusal, witness_defaults};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of new partitions in one request.
@@ -128,8 +128,11 @@ fn partitions(context: &mut Context<'_>, topic: &CreatableTopic) -> Result<Vec<P
     }
     let defaults = &context.config.topics;
     let count = if topic.num_partitions == -1 { defaults.partitions } else { topic.num_partitions };
-    let replication_factor =
-        if topic.replication_factor == -1 { defaults.replication_factor } else { topic.replication_factor };
+    let replication_factor = if topic.replication_factor == -1 {
+        witness_defaults::replication_factor(context)
+    } else {
+        topic.replication_factor
+    };
     let placed = place_replicas(context, usize::try_from(count).unwrap_or(0), replication_factor)?;
     // `new_partition` returns `None` only without an active replica, and the first replica is active.
     Ok(placed.into_iter().filter_map(|replicas| new_partition(context.image, replicas)).collect())

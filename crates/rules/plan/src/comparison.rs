@@ -76,6 +76,11 @@ impl<'a> Plan<'a> {
         priced.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(offer, _)| offer)
     }
 
+    /// Whether a choice has fewer than three replicas, and no witness.
+    pub fn lacks_redundancy(&self) -> bool {
+        self.offers.iter().any(|offer| offer.workload.replicas < 3 && offer.witness.is_none())
+    }
+
     /// Returns the total of a choice at another write rate.
     pub fn total_at(&self, choice: Choice, write: f64) -> Option<f64> {
         choice.offer(&self.workload.at(write), self.market).total()

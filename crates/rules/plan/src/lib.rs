@@ -13,7 +13,7 @@ mod workload;
 pub use comparison::{BreakEven, Plan, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX};
 pub use offer::{Charge, Choice, Offer, Part};
 pub use prices::{BUILT_IN_PRICES, DEFAULT_REGION, Market, Price, Prices};
-pub use size::{Resource, Size};
+pub use size::{Resource, Size, Witness};
 pub use workload::{Demand, OutOfRange, Workload};
 
 /// The bytes of a MiB.

@@ -1,7 +1,7 @@
 //! The machines and the monthly bill of each way to run a cluster.
 
 use crate::size::{CLOUD_MACHINES, DISK_FILL, MSK_DISK_FILL, Machine, SERVER, USABLE};
-use crate::{MIB, MONTH_HOURS, Market, Price, Size, Workload, gib};
+use crate::{MIB, MONTH_HOURS, Market, Price, Size, Witness, Workload, gib};
 
 const AWS: &str = "aws";
 const MSK: &str = "aws-msk";
@@ -82,6 +82,8 @@ pub struct Offer<'a> {
     pub size: Size,
     /// The disks of all brokers. MSK Express has none.
     pub disk_gib: f64,
+    /// Its witness, unless it needs none or no single machine is fast enough.
+    pub witness: Option<Witness>,
     /// Its bill.
     pub charges: Vec<Charge<'a>>,
     market: Market<'a>,
@@ -141,16 +143,18 @@ impl<'a> Offer<'a> {
 
     /// Whether the cluster keeps its records and accepts writes after the loss of a zone.
     pub fn survives_a_zone(&self) -> bool {
-        self.workload.zones >= 3 && self.workload.replicas >= 3
+        self.workload.zones >= 3 && (self.workload.replicas >= 3 || self.witness.is_some())
     }
 
     fn new(choice: Choice, workload: Workload, size: Size, disk_gib: f64, market: Market<'a>) -> Offer<'a> {
-        Offer { choice, workload, size, disk_gib, charges: Vec::new(), market }
+        Offer { choice, workload, size, disk_gib, witness: None, charges: Vec::new(), market }
     }
 
     /// An item that the cluster does not use needs no price.
     fn charge(mut self, part: Part, provider: &str, item: &str, quantity: f64) -> Offer<'a> {
-        if quantity > 0.0 {
+        if let Some(known) = self.charges.iter_mut().find(|charge| charge.item == item) {
+            known.quantity += quantity.max(0.0);
+        } else if quantity > 0.0 {
             let price = self.market.price(provider, item);
             self.charges.push(Charge { part, item: item.to_owned(), quantity, price });
         }
@@ -162,11 +166,23 @@ impl<'a> Offer<'a> {
         self.charge(Part::Machines, provider, &format!("{family}.{machine}"), brokers as f64 * MONTH_HOURS)
     }
 
+    fn rent_witness(self) -> Offer<'a> {
+        let Some(witness) = witness(&self.workload, &CLOUD_MACHINES) else { return self };
+        Offer { witness: Some(witness), ..self }
+            .charge(Part::Machines, AWS, &format!("vm.{}", witness.machine), MONTH_HOURS)
+            .charge(Part::Storage, AWS, "disk.gp3", witness.disk_gib)
+            .charge(Part::Storage, AWS, "disk.gp3.throughput-above-125", witness.disk_writes - GP3_INCLUDED)
+    }
+
     fn cloud_traffic(self, between_zones: f64) -> Offer<'a> {
         let to_internet = if self.workload.has_remote_clients { self.workload.read } else { 0.0 };
         let offer = self.charge(Part::Traffic, AWS, "network.between-zones", gib(between_zones, MONTH_HOURS));
         offer.charge(Part::Traffic, AWS, "network.to-internet.first-10-TB", gib(to_internet, MONTH_HOURS))
     }
+}
+
+fn witness(workload: &Workload, machines: &[Machine]) -> Option<Witness> {
+    Witness::of(workload, machines).map(|it| Witness { disk_gib: it.disk_gib.max(DISK_GIB_MIN), ..it })
 }
 
 fn disk_gib(workload: &Workload, size: Size, fill: f64) -> f64 {
@@ -180,6 +196,7 @@ fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Mark
     let tiered_gib = workload.local_retention_hours.map_or(0.0, |_| gib(workload.write, workload.retention_hours));
     Offer::new(choice, workload, size, disk_gib, market)
         .rent(AWS, "vm")
+        .rent_witness()
         .charge(Part::Storage, AWS, "disk.gp3", disk_gib)
         .charge(Part::Storage, AWS, "disk.gp3.throughput-above-125", extra_throughput)
         .charge(Part::Storage, AWS, "object.storage.first-50-TB", tiered_gib)
@@ -214,12 +231,14 @@ fn msk_express<'a>(choice: Choice, workload: Workload, machine: &Machine, market
 fn own_servers<'a>(workload: &Workload, market: Market<'a>) -> Offer<'a> {
     let workload = Workload { zones: 1, local_retention_hours: None, ..*workload };
     let size = SERVER.for_yeoul(&workload);
-    let (servers, disk_gib) = (size.brokers as f64, disk_gib(&workload, size, DISK_FILL));
+    let (witness, disk_gib) = (witness(&workload, &[SERVER]), disk_gib(&workload, size, DISK_FILL));
+    let servers = size.brokers as f64 + f64::from(witness.is_some());
+    let bought_gib = disk_gib + witness.map_or(0.0, |it| it.disk_gib);
     let remote = if workload.has_remote_clients { workload.write.max(workload.read) * workload.peak } else { 0.0 };
-    Offer::new(Choice::OwnServers, workload, size, disk_gib, market)
+    Offer { witness, ..Offer::new(Choice::OwnServers, workload, size, disk_gib, market) }
         .charge(Part::Machines, OWN, "server", servers * MONTHLY_PART)
         .charge(Part::Machines, OWN, "switches", (servers / SERVERS_PER_SWITCH).ceil() * MONTHLY_PART)
-        .charge(Part::Storage, OWN, "disk.nvme", disk_gib * 1024.0 * MIB / 1e12 * MONTHLY_PART)
+        .charge(Part::Storage, OWN, "disk.nvme", bought_gib * 1024.0 * MIB / 1e12 * MONTHLY_PART)
         .charge(Part::Traffic, OWN, "uplink", (remote / USABLE / UPLINK).ceil().max(1.0))
         .charge(Part::Site, OWN, "colocation", servers * SERVER_KW)
         .charge(Part::Site, OWN, "staff", STAFF_HOURS)

@@ -1,6 +1,6 @@
 //! Machines, and how many of them a workload needs.
 
-use crate::Workload;
+use crate::{Workload, gib};
 
 /// With this part of each limit in use, two of three zones can carry the peak.
 pub(crate) const USABLE: f64 = 0.6;
@@ -8,6 +8,9 @@ pub(crate) const USABLE: f64 = 0.6;
 pub(crate) const DISK_FILL: f64 = 0.7;
 /// The same for MSK Standard. The rules for Amazon MSK are those of AWS's `msk_sizing.py`.
 pub(crate) const MSK_DISK_FILL: f64 = 0.5;
+
+/// The absence of a broker that the disk of a witness covers.
+const WITNESS_HOURS: f64 = 24.0;
 
 /// The sustained limits of a machine. Rates are MiB/s.
 #[derive(Clone, Copy)]
@@ -76,15 +79,38 @@ pub struct Size {
     pub load: f64,
 }
 
+/// The witness of a cluster with two replicas.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Witness {
+    /// The type of its machine.
+    pub machine: &'static str,
+    /// Its disk.
+    pub disk_gib: f64,
+    /// The MiB/s that it writes at the peak while a zone is away.
+    pub disk_writes: f64,
+}
+
+impl Witness {
+    /// Chooses the first machine that can store one copy of all new records. `None` if no machine can, or if the cluster needs no witness.
+    pub(crate) fn of(workload: &Workload, machines: &[Machine]) -> Option<Witness> {
+        let disk_writes = Workload { replicas: 1, ..*workload }.demand().disk_writes;
+        let disk_gib = gib(workload.write, WITNESS_HOURS.min(workload.retention_hours)) / DISK_FILL;
+        let machine = machines.iter().find(|it| it.disk >= disk_writes && it.disk_gib_max >= disk_gib)?.name;
+        workload.has_witness().then_some(Witness { machine, disk_gib, disk_writes })
+    }
+}
+
 impl Machine {
     /// Sizes a cluster of Yeoul.
     pub(crate) fn for_yeoul(&self, workload: &Workload) -> Size {
         let demand = workload.demand();
+        // With two replicas, half of the brokers must carry the peak.
+        let usable = if workload.has_witness() { 0.5 } else { USABLE };
         let needs = [
             (Resource::DiskSpace, demand.stored_gib / DISK_FILL / self.disk_gib_max),
             (Resource::NetworkIn, demand.network_in / USABLE / self.network),
-            (Resource::NetworkOut, demand.network_out / USABLE / self.network),
-            (Resource::Cpu, demand.cpus / USABLE / self.cpus),
+            (Resource::NetworkOut, demand.network_out / usable / self.network),
+            (Resource::Cpu, demand.cpus / usable / self.cpus),
             (Resource::Memory, demand.memory_gib / USABLE / self.memory_gib),
             (Resource::DiskWrites, demand.disk_writes / USABLE / self.disk),
         ];
@@ -124,7 +150,7 @@ impl Machine {
     /// `needs` has the brokers that each resource needs. All zones get equally many. In a single zone, each replica has its own rack.
     fn size(&self, workload: &Workload, needs: &[(Resource, f64)]) -> Size {
         let (limit, needed) = needs.iter().copied().max_by(|a, b| a.1.total_cmp(&b.1)).unwrap_or((Resource::Cpu, 0.0));
-        let step = f64::from(if workload.zones > 1 { workload.zones } else { workload.replicas });
+        let step = f64::from(if workload.zones > 1 { workload.broker_zones() } else { workload.replicas });
         let brokers = (needed.max(workload.replicas.into()) / step).ceil() * step;
         Size { machine: self.name, brokers: brokers as u64, limit, load: needed / brokers }
     }

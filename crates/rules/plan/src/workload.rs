@@ -118,6 +118,16 @@ impl Workload {
         wrong.map_or(Ok(()), |(input, _, min, max, unit)| Err(OutOfRange { input, min, max, unit }))
     }
 
+    /// Whether the cluster has a witness. Two replicas need it to survive the loss of a broker.
+    pub fn has_witness(&self) -> bool {
+        self.replicas == 2
+    }
+
+    /// Returns the zones with brokers and clients. From three zones on, the witness has its own.
+    pub fn broker_zones(&self) -> u32 {
+        self.zones - u32::from(self.has_witness() && self.zones >= 3)
+    }
+
     pub(crate) fn partition_replicas(&self) -> f64 {
         f64::from(self.partitions) * f64::from(self.replicas)
     }
@@ -152,8 +162,8 @@ impl Workload {
 
     /// Returns the part of [`Workload::zone_traffic`] from producers and to consumers.
     pub(crate) fn client_zone_traffic(&self) -> f64 {
-        let has_near_replica = self.reads_from_followers && self.replicas >= self.zones;
+        let has_near_replica = self.reads_from_followers && self.replicas >= self.broker_zones();
         let clients = self.write + if has_near_replica { 0.0 } else { self.read };
-        if self.has_remote_clients { 0.0 } else { clients * (1.0 - 1.0 / f64::from(self.zones)) }
+        if self.has_remote_clients { 0.0 } else { clients * (1.0 - 1.0 / f64::from(self.broker_zones())) }
     }
 }

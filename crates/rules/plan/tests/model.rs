@@ -243,3 +243,14 @@ fn a_price_is_old_after_a_year_or_without_a_date() {
     assert_eq!(["2025-12-25", "2025-11", "unknown", "몰라요"].map(is_old), [true; 4]);
     assert_eq!(["2025-12-26", "2026-09"].map(is_old), [false; 2]);
 }
+
+#[test]
+fn two_replicas_get_a_witness_in_the_third_zone_if_one_machine_can_take_all_writes() {
+    let prices = Prices::built_in();
+    let cloud = |write, replicas| offer(Choice::Cloud, Workload { replicas, ..three_days(write) }, &prices);
+    let (two, three) = (cloud(10.0, 2), cloud(10.0, 3));
+    assert_eq!((two.size.brokers, two.witness.unwrap().machine, three.witness), (2, "m7g.large", None));
+    assert_eq!(two.charges[0].quantity, three.charges[0].quantity);
+    assert!(two.survives_a_zone() && two.total() < three.total());
+    assert!(!cloud(1000.0, 2).survives_a_zone());
+}

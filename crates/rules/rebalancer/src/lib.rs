@@ -65,6 +65,22 @@ pub fn plan(brokers: &[Broker], partitions: &[Partition], tolerance: f64) -> Vec
     ordered.iter().map(|replicas| replicas.iter().map(|index| brokers[*index].id).collect()).collect()
 }
 
+/// Like [`plan`], but only adds replicas until each partition has `replicas_min`, and balances the leaders. A partition keeps fewer if no
+/// broker can take another replica.
+pub fn grow(brokers: &[Broker], partitions: &[Partition], replicas_min: usize, tolerance: f64) -> Vec<Vec<i32>> {
+    // The missing replicas start on imaginary brokers with negative IDs, and the first plan drains these.
+    let imaginary = (i32::MIN..0).take(replicas_min);
+    let drained = imaginary.clone().map(|id| Broker { id, rack: None, role: Role::Drained, incoming_bytes_max: 0 });
+    let mut grown = partitions.to_vec();
+    grown.iter_mut().for_each(|it| it.replicas.extend(imaginary.clone().skip(it.replicas.len())));
+    let placed = plan(&Vec::from_iter(drained.chain(brokers.iter().cloned())), &grown, tolerance);
+    for (partition, replicas) in grown.iter_mut().zip(placed) {
+        partition.replicas = replicas.into_iter().filter(|id| *id >= 0).collect();
+    }
+    let full = brokers.iter().map(|broker| Broker { incoming_bytes_max: 0, ..broker.clone() });
+    plan(&Vec::from_iter(full), &grown, tolerance)
+}
+
 /// Sorts the brokers by ID, and adds the unknown brokers that have replicas.
 fn with_unknown(brokers: &[Broker], partitions: &[Partition]) -> Vec<Broker> {
     let mut all: BTreeMap<i32, Broker> = brokers.iter().map(|broker| (broker.id, broker.clone())).collect();

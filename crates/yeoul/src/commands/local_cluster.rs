@@ -27,7 +27,7 @@ use super::rebalance::unregister;
 use super::server::{default_data, program};
 use control::{Operation, Request, Status};
 use directory::{NODES_MAX, Root};
-use node::{NodeStatus, State, has_majority};
+use node::{NodeStatus, State, brokers, has_majority};
 use view::{ClusterView, Observer};
 
 const EXAMPLES: &str = "\
@@ -94,8 +94,8 @@ struct NodeArgs {
 
 #[derive(Args, Debug)]
 struct StartArgs {
-    /// Number of brokers in a new cluster, from 3 to 9; the first three are also controllers [default: 3]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(3..=i64::from(NODES_MAX)))]
+    /// Number of brokers in a new cluster, from 2 to 9; two brokers get a witness as node 3, and the first three nodes vote [default: 3]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(2..=i64::from(NODES_MAX)))]
     nodes: Option<u16>,
     /// First port of a new cluster; each node uses two ports, and the consoles start 19 ports later [default: 9092]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=65_500))]
@@ -147,7 +147,7 @@ async fn remove(root: &Root, id: i32) -> Result<String, Failure> {
     if status.node(id)?.controller_address.is_some() {
         return Err(Failure::failed(format_args!("cannot remove node {id}, because it is also a controller")));
     }
-    let others: Vec<String> = status.nodes.iter().filter(|it| it.id != id).map(|it| it.address.clone()).collect();
+    let others: Vec<String> = brokers(&status.nodes).filter(|it| it.id != id).map(|it| it.address.clone()).collect();
     let cluster = &mut connect(&others, ClientOptions::default()).await?;
     check_no_replicas(cluster, &status, id).await?;
     if status.node(id)?.process.is_some() {
@@ -169,7 +169,7 @@ async fn check_no_replicas(cluster: &mut Cluster, status: &Status, id: i32) -> R
 }
 
 fn rebalance_command(status: &Status, flags: &str) -> String {
-    let addresses: Vec<&str> = status.nodes.iter().map(|node| node.address.as_str()).collect();
+    let addresses: Vec<&str> = brokers(&status.nodes).map(|node| node.address.as_str()).collect();
     format!("{} rebalance --bootstrap-server {} {flags}", program(), addresses.join(","))
 }
 
@@ -186,6 +186,9 @@ async fn wait_until_serving(root: &Root, id: i32) -> Result<String, Failure> {
     let outcome = async |node: &NodeStatus, nodes: &[NodeStatus]| match node.state {
         State::Running if !has_majority(nodes) => {
             Some(Ok(format!("{node}, and waits for a majority of the controllers")))
+        }
+        State::Running if node.is_witness => {
+            view::is_serving(node).await.then(|| Ok(format!("{node}, and is the witness")))
         }
         State::Running => view::is_serving(node).await.then(|| Ok(format!("{node}, and serves {}", node.address))),
         _ => Some(Err(Failure::failed(node))),
@@ -227,12 +230,14 @@ async fn print_status(nodes: &[NodeStatus], output: Output) -> Result<(), Failur
 
 fn table(nodes: &[NodeStatus], view: Option<&ClusterView>) -> Table {
     let mut table =
-        Table::new(&["NODE", "STATE", "PROCESS", "ADDRESS", "CONTROLLER", "REPLICAS", "IN_SYNC", "LEADERS"]);
+        Table::new(&["NODE", "ROLE", "STATE", "PROCESS", "ADDRESS", "CONTROLLER", "REPLICAS", "IN_SYNC", "LEADERS"]);
     for node in nodes {
         let is_active = view.is_some_and(|view| view.active_controller == Some(node.id));
         let role = node.controller_address.as_ref().map(|_| if is_active { "active" } else { "voter" });
         let counts = view.map_or([None; 3], |view| view.counts(node.id).map(Some)).map(|count| json!(count));
-        let cells = [json!(node.id), json!(node.state.name()), json!(node.process), json!(node.address), json!(role)];
+        let (kind, address) = if node.is_witness { ("witness", None) } else { ("broker", Some(&node.address)) };
+        let cells =
+            [json!(node.id), json!(kind), json!(node.state.name()), json!(node.process), json!(address), json!(role)];
         table.add([&cells[..], &counts].concat());
     }
     table

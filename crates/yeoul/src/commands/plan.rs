@@ -38,7 +38,7 @@ pub struct PlanArgs {
     /// How long the cluster keeps a record, such as 72h or 30d [default: 7d]
     #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
     retention: Option<f64>,
-    /// Copies of each record [default: 3]
+    /// Copies of each record; 2 adds a witness [default: 3]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     replicas: Option<u32>,
     /// Availability zones in the cloud [default: 3]

@@ -61,6 +61,9 @@ pub struct RebalanceArgs {
     /// Drain these brokers, and unregister them if they have stopped
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     remove: Vec<i32>,
+    /// Add replicas to each partition that has fewer, also in the internal topics; moves no other replicas
+    #[arg(long, value_name = "COUNT", value_parser = value_parser!(u8).range(2..=9), conflicts_with_all = ["cancel", "drain", "remove"])]
+    min_replicas: Option<u8>,
     /// Bytes per second that a broker sends or receives for moves, with K, M or G [default: the broker's own throttle, or 50M]
     #[arg(long, value_name = "BYTES", value_parser = parse_size)]
     throttle: Option<u64>,
@@ -91,7 +94,9 @@ impl RebalanceArgs {
     }
 
     fn plan(&self, survey: &Survey) -> Plan {
-        Work::new("planning").busy_step(|| Plan::new(survey, &self.drained(), f64::from(self.tolerance) / 100.0))
+        Work::new("planning").busy_step(|| {
+            Plan::new(survey, &self.drained(), self.min_replicas.unwrap_or(0).into(), f64::from(self.tolerance) / 100.0)
+        })
     }
 
     /// Ignores errors, because a closed output must not end an execution.
@@ -131,7 +136,7 @@ async fn preview(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(), Fail
     if !plan.moves.is_empty() || !args.remove.is_empty() {
         args.remark("Nothing has changed yet. To execute the plan, add --execute.");
     }
-    plan.check_drained()
+    plan.check_complete()
 }
 
 async fn show_plan(cluster: &mut Cluster, args: &RebalanceArgs) -> Result<(Plan, Rates), Failure> {
@@ -169,7 +174,7 @@ async fn execute(cluster: &mut Cluster, args: &RebalanceArgs, file: &mut StateFi
         plan.moves.retain(Move::changes_brokers);
         Execution::new(cluster, args, file, &rates, &plan).run().await?;
     }
-    plan.check_drained()?;
+    plan.check_complete()?;
     for id in &args.drain {
         args.remark(&format!(
             "Broker {id} has no replicas. To unregister it, stop it and use --remove {id} --execute."

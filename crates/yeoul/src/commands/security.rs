@@ -57,6 +57,9 @@ struct InitArgs {
     /// Host of each node of a cluster, separated by commas; a host can occur several times
     #[arg(long, value_name = "HOSTS", value_delimiter = ',')]
     nodes: Vec<String>,
+    /// Host of a witness, for a cluster with two --nodes
+    #[arg(long, value_name = "HOST", requires = "nodes")]
+    witness: Option<String>,
     /// Port for logins with a password; nodes use the next two ports. Each further node on the same host adds 10
     #[arg(long, default_value_t = 9092, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
@@ -79,8 +82,15 @@ fn curves() -> impl TypedValueParser<Value = Curve> {
 pub fn run(args: &SecurityArgs) -> Result<(), Failure> {
     let SecurityCommand::Init(args) = &args.command;
     let host = Host::real();
+    if args.witness.is_some() && args.nodes.len() != 2 {
+        return Err(Failure::Usage(
+            "--witness needs exactly two hosts in --nodes. Three brokers need no witness.".to_owned(),
+        ));
+    }
+    let hosts = [&args.nodes, args.witness.as_slice()].concat();
     let plan = Plan {
-        nodes: plan::nodes(&args.nodes, &args.hosts, args.port).map_err(Failure::Failed)?,
+        has_witness: args.witness.is_some(),
+        nodes: plan::nodes(&hosts, &args.hosts, args.port).map_err(Failure::Failed)?,
         directory: plan::directory(&std::path::absolute(&args.directory)?).map_err(Failure::Failed)?,
         user: args.user.clone(),
         password: HEXLOWER.encode(&random(&host)),

@@ -85,6 +85,9 @@ pub struct ServerArgs {
     /// With --replace, continue even if only the dead node had all records of some partitions
     #[arg(long, requires = "replace")]
     accept_data_loss: bool,
+    /// Continue alone after the other of exactly two voters has failed. Switch that machine off first, and bring it back with --replace
+    #[arg(long, conflicts_with = "allow_missing_voters")]
+    take_over: bool,
     /// Start a new cluster with only a majority of its controllers. Never use it after the first start
     #[arg(long, conflicts_with = "replace")]
     allow_missing_voters: bool,
@@ -150,7 +153,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let log_dirs = config.node.log_dirs.clone();
     let has_peers =
         config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller;
-    let is_standalone = args.file.is_none();
+    let (is_standalone, is_witness) = (args.file.is_none(), config.node.roles.witness);
     if is_standalone && !args.replace {
         format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())
             .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
@@ -171,8 +174,8 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             }
             started => started.map_err(explain)?,
         };
-        log_listeners(&server);
-        if is_standalone && early_signal.is_none() {
+        log_listeners(&server, is_witness);
+        if is_standalone && !is_witness && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
         if let Err(error) = report_ready() {
@@ -283,6 +286,7 @@ fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
     ServerOptions {
         destage,
         replacement,
+        takes_over: args.take_over,
         allows_missing_voters: args.allow_missing_voters,
         loggers: Some(loggers),
         on_wait: Some(report_wait),
@@ -522,14 +526,15 @@ fn new_cluster_id(host: &Host, config: &BrokerConfig) -> Result<String, String> 
     Ok(Uuid::from_random(bytes).to_string())
 }
 
-fn log_listeners(server: &Server) {
+fn log_listeners(server: &Server, is_witness: bool) {
+    let task = if is_witness { "the witness is ready, and serves only the brokers" } else { "serving clients" };
     if server.addresses().is_empty() {
         tracing::info!(cluster = server.cluster_id(), "the controller has joined the metadata quorum");
     }
     for (name, address) in server.addresses() {
         let advertised = server.advertised().iter().find(|advertised| advertised.name == *name);
         let advertised = advertised.map(host_port).map(tracing::field::display);
-        tracing::info!(listener = %name, %address, advertised.listeners = advertised, "serving clients");
+        tracing::info!(listener = %name, %address, advertised.listeners = advertised, "{task}");
     }
     // Scripts take the first address in the output for the broker's.
     if let Some(address) = server.http_address() {

@@ -43,9 +43,14 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "가용 영역 하나의 장애를 견디고 가격을 아는 선택지 중 최저: {choice}",
     ),
     (
-        "With fewer than 3 replicas, a failed broker stops writes or puts records at risk.",
-        "복제본이 3개 미만이면 브로커 하나의 장애로 쓰기가 멈추거나 레코드를 잃을 수 있습니다.",
+        "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.",
+        "복제본이 3개 미만이고 위트니스도 없으면 브로커 하나의 장애로 쓰기가 멈추거나 레코드를 잃을 수 있습니다. 위트니스를 쓰려면 복제본이 2개이고 장비 한 대가 전체 쓰기를 감당할 수 있어야 합니다.",
     ),
+    (
+        "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.",
+        "합계에는 위트니스와, 브로커 한 대 없이 하루를 버틸 디스크가 포함됩니다. 가용 영역이 3개 이상이면 위트니스는 클라이언트가 없는 별도 영역에 둡니다.",
+    ),
+    ("a witness on {machine}", "위트니스({machine})"),
     (
         "The controllers need a third zone to survive the loss of any zone. No total includes it.",
         "어느 가용 영역의 장애든 견디려면 컨트롤러에 세 번째 가용 영역이 필요합니다. 이 비용은 합계에 없습니다.",

@@ -126,7 +126,7 @@ fn offers(cx: &Context, plan: &Plan) -> Markup {
         @for offer in &plan.offers {
             tr {
                 th scope="row" { (title(cx, offer)) }
-                td { (cx.count(offer.size.brokers)) " × " (offer.size.machine) }
+                td { (cx.count(offer.size.brokers)) " × " (offer.size.machine) @if let Some(it) = offer.witness { " + " (t!(cx, "a witness on {machine}", machine = it.machine)) } }
                 td.n.lo { @if offer.disk_gib > 0.0 { (cx.bytes((offer.disk_gib * 1024.0 * MIB) as i128)) } @else { "–" } }
                 td.lo { (resource(cx, offer.size.limit)) ", " (cx.percent(offer.size.load)) }
                 td.n { (cx.known(offer.total().map(|total| dollars(cx, total)))) }
@@ -145,7 +145,8 @@ fn offers(cx: &Context, plan: &Plan) -> Markup {
                 @for offer in plan.offers.iter().filter(|offer| offer.total().is_none()) {
                     li { (t!(cx, "{choice} has no total, because these prices are missing: {items}.", choice = title(cx, offer), items = offer.missing().join(", "))) }
                 }
-                @if plan.workload.replicas < 3 { li { (t!(cx, "With fewer than 3 replicas, a failed broker stops writes or puts records at risk.")) } }
+                @if plan.offers.iter().any(|offer| offer.witness.is_some()) { li { (t!(cx, "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.")) } }
+                @if plan.lacks_redundancy() { li { (t!(cx, "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.")) } }
                 @if plan.workload.zones == 2 { li { (t!(cx, "The controllers need a third zone to survive the loss of any zone. No total includes it.")) } }
                 li { (t!(cx, "Neither one zone nor own servers at one site survive the loss of a building. Amazon MSK always has 3 replicas in 3 zones here.")) }
             }

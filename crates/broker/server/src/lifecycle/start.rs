@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::keys::broker::YEOUL_LOGIN_TIMEOUT_MS;
+use config::keys::broker::{CONTROLLER_QUORUM_AUTO_JOIN_ENABLE, YEOUL_LOGIN_TIMEOUT_MS};
 use config::{BrokerConfig, Listener, SecurityProtocol};
 use futures::future::BoxFuture;
 use host::Host;
@@ -13,7 +13,7 @@ use storage::{Cleaner, DestageMode, LogDir};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::assembly::Assembly;
-use super::{Server, ServerOptions, log_dirs};
+use super::{Server, ServerOptions, log_dirs, takeover};
 use crate::coordinators::groups::group_replicas;
 use crate::coordinators::transactions;
 use crate::lifecycle::replacement::{self, Preparation};
@@ -159,10 +159,14 @@ impl Server {
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
             self.membership_tasks.spawn(addresses::warn_while_shared(Arc::clone(node)));
         }
+        takeover::report(node);
         let (own, bounds) = (Arc::clone(membership), self.network.bounds());
         self.membership_tasks.spawn(health::watch(Arc::clone(node), own, Arc::clone(directories), bounds));
         if options.replacement.is_some() {
             self.membership_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
+        } else if roles.witness && node.config().get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
+            self.membership_tasks
+                .spawn(replacement::join_voters(Arc::clone(&broker), listeners.advertised_controllers));
         }
         drop(tokio::spawn(assignments::run(Arc::clone(node), Arc::clone(membership), Arc::clone(directories), events)));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
@@ -219,6 +223,8 @@ impl Server {
             advertised,
         ));
         self.membership_tasks.spawn(voters::warn_while_not_voting(Arc::clone(node)));
+        self.membership_tasks.spawn(voters::warn_while_alone(Arc::clone(node)));
+        self.membership_tasks.spawn(takeover::end_when_complete(Arc::clone(node)));
         self.membership_tasks.spawn(second_quorum::watch(Arc::clone(node)));
         self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(node)));
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.

@@ -1,9 +1,13 @@
 //! Kafka's internal topics and their settings. Pure.
 
 use config::BrokerConfig;
-use config::keys::broker::{DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS};
+use config::keys::broker::{
+    DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS, OFFSETS_TOPIC_REPLICATION_FACTOR,
+    SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
+};
 use config::keys::topic::*;
 use config::keys::{Key, OfTopic};
+use metadata::Cluster;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
 /// The topic of the metadata log.
@@ -23,13 +27,16 @@ pub(crate) fn is_internal(topic: &str) -> bool {
 }
 
 /// Returns the request that creates a topic automatically: with the broker's defaults, or with Kafka's settings for internal topics.
-pub(crate) fn creatable(config: &BrokerConfig, name: String) -> CreatableTopic {
-    match &*name {
-        CONSUMER_OFFSETS => consumer_offsets(config),
-        TRANSACTION_STATE => transaction_state(config),
-        SHARE_GROUP_STATE => share_group_state(config),
-        _ => with_defaults(config, name),
-    }
+pub(crate) fn creatable(config: &BrokerConfig, cluster: &Cluster, name: String) -> CreatableTopic {
+    let (topic, factor) = match &*name {
+        CONSUMER_OFFSETS => (consumer_offsets(config), OFFSETS_TOPIC_REPLICATION_FACTOR),
+        TRANSACTION_STATE => (transaction_state(config), TRANSACTION_STATE_LOG_REPLICATION_FACTOR),
+        SHARE_GROUP_STATE => (share_group_state(config), SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR),
+        _ => return with_defaults(config, name),
+    };
+    // The witness replaces the third replica of Kafka's default.
+    let is_pair = cluster.witness().is_some() && cluster.brokers().count() < 3;
+    if is_pair && !config.values().is_set(factor) { CreatableTopic { replication_factor: 2, ..topic } } else { topic }
 }
 
 /// Returns the settings with which a single node can create a topic automatically.

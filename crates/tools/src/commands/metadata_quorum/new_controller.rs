@@ -37,7 +37,8 @@ fn id(properties: &Properties) -> Result<i32, String> {
     if id < 0 {
         return Err(format!("node.id was negative in configuration file. {INVALID}"));
     }
-    match properties.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("controller")) {
+    match properties.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("controller") || roles.contains("witness"))
+    {
         true => Ok(id),
         false => Err(format!("process.roles did not contain 'controller' in configuration file. {INVALID}")),
     }

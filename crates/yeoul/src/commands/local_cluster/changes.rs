@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use client::TopicPartition;
 
-use super::node::{NodeStatus, has_majority};
+use super::node::{NodeStatus, State, has_majority};
 use super::view::{ClusterView, PartitionView};
 
 /// A line names at most this number of partitions, and counts the others.
@@ -15,8 +15,14 @@ pub fn of_nodes(old: &[NodeStatus], new: &[NodeStatus]) -> Vec<String> {
     let mut lines: Vec<String> = new.iter().filter(|node| !old.contains(node)).map(NodeStatus::to_string).collect();
     if has_majority(old) && !has_majority(new) {
         lines.push("the controllers have no majority: leaders and in-sync replicas cannot change".to_owned());
+    } else if has_witness(old) && !has_witness(new) {
+        lines.push("the witness is away: writes continue as long as both brokers work".to_owned());
     }
     lines
+}
+
+fn has_witness(nodes: &[NodeStatus]) -> bool {
+    nodes.iter().any(|node| node.is_witness && node.state == State::Running)
 }
 
 /// Returns a line for each change of the metadata. Partitions with the same change share a line.
@@ -39,6 +45,8 @@ enum PartitionChange {
     LeftIsr(i32),
     JoinedIsr(i32),
     Leader(Option<i32>, Option<i32>),
+    WitnessStores,
+    WitnessDiscarded,
 }
 
 impl PartitionChange {
@@ -56,6 +64,10 @@ impl PartitionChange {
             PartitionChange::Created => format!("the controller created {names}"),
             PartitionChange::LeftIsr(id) => format!("node {id} left the in-sync replicas of {names}"),
             PartitionChange::JoinedIsr(id) => format!("node {id} joined the in-sync replicas of {names}"),
+            PartitionChange::WitnessStores => format!("the witness stores the second copy of new records of {names}"),
+            PartitionChange::WitnessDiscarded => {
+                format!("the witness is no longer needed, and has discarded its records of {names}")
+            }
             PartitionChange::Leader(_, None) => format!("no node leads {names}"),
             PartitionChange::Leader(None, Some(new)) => format!("node {new} leads {names}"),
             PartitionChange::Leader(Some(old), Some(new)) => {
@@ -75,6 +87,9 @@ fn of_partitions<'a>(old: &'a ClusterView, new: &'a ClusterView) -> BTreeMap<Par
     for partition in old.partitions.keys().filter(|partition| !new.partitions.contains_key(partition)) {
         changes.entry(PartitionChange::Deleted).or_default().push(partition);
     }
+    changes.insert(PartitionChange::WitnessStores, new.at_witness.difference(&old.at_witness).collect());
+    changes.insert(PartitionChange::WitnessDiscarded, old.at_witness.difference(&new.at_witness).collect());
+    changes.retain(|_, partitions| !partitions.is_empty());
     changes
 }
 
@@ -99,7 +114,7 @@ mod tests {
         let partition =
             |(index, &leader)| (("t".to_owned(), index), PartitionView { leader, replicas: vec![1, 2, 3], isr: ids() });
         let partitions = (0..).zip(leaders).map(partition).collect();
-        ClusterView { active_controller: brokers.first().copied(), brokers: ids(), partitions }
+        ClusterView { active_controller: brokers.first().copied(), brokers: ids(), partitions, ..Default::default() }
     }
 
     #[test]

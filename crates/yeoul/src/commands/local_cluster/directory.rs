@@ -81,7 +81,7 @@ impl Root {
         let configs = self.ids().map(|id| Ok((id, self.config(id, &args.overrides)?)));
         let configs = configs.collect::<Result<BTreeMap<_, _>, Failure>>()?;
         let port = self.first_port(&args.overrides)?;
-        let (count, path) = (configs.len(), self.path.display());
+        let (count, path) = (configs.values().filter(|config| !config.node.roles.witness).count(), self.path.display());
         if args.nodes.is_some_and(|nodes| usize::from(nodes) != count) || args.port.is_some_and(|flag| flag != port) {
             return Err(Failure::failed(format_args!(
                 "{path} contains a cluster with --nodes {count} --port {port}. For a new cluster, delete this directory or use --data"
@@ -96,8 +96,9 @@ impl Root {
         if fs::read_dir(&self.path)?.next().is_some() {
             return Err(self.unusable(&io::Error::other("it is not empty and contains no cluster")));
         }
-        let ids = 1..=args.nodes.unwrap_or(CONTROLLERS);
-        let files: Vec<String> = ids.map(|id| properties(id, args.port.unwrap_or(DEFAULT_PORT))).collect();
+        let ids = 1..=args.nodes.unwrap_or(CONTROLLERS).max(CONTROLLERS);
+        let files: Vec<String> =
+            ids.map(|id| properties(id, args.port.unwrap_or(DEFAULT_PORT), args.nodes == Some(2))).collect();
         let configs = files.iter().map(|file| parse(file, &args.overrides)).collect::<Result<Vec<_>, _>>()?;
         check_ports(&configs, "choose other ports with --port")?;
         self.write(&files).map_err(|error| self.unusable(&error))?;
@@ -109,7 +110,8 @@ impl Root {
         let unused = (CONTROLLERS + 1..=NODES_MAX).find(|id| !self.node((*id).into()).exists());
         let id =
             unused.ok_or_else(|| Failure::failed(format_args!("a local cluster has at most {NODES_MAX} nodes")))?;
-        let file = properties(id, self.first_port(overrides)?);
+        let has_witness = self.config(CONTROLLERS.into(), overrides)?.node.roles.witness;
+        let file = properties(id, self.first_port(overrides)?, has_witness);
         let config = parse(&file, overrides)?;
         check_ports([&config], "start a new cluster with --data and --port")?;
         self.write_node(id.into(), &file).map_err(|error| self.unusable(&error))?;
@@ -193,13 +195,15 @@ fn is_in_use(port: u16) -> bool {
     TcpListener::bind(("127.0.0.1", port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
 }
 
-/// Returns the `server.properties` of a new node.
-fn properties(id: u16, first_port: u16) -> String {
+/// Returns the `server.properties` of a new node. The witness is the last controller.
+fn properties(id: u16, first_port: u16, has_witness: bool) -> String {
     let port_of = |id: u16| first_port + 2 * (id - 1);
     let voters: Vec<String> = (1..=CONTROLLERS).map(|id| format!("{id}@127.0.0.1:{}", port_of(id) + 1)).collect();
     let (port, console_port, voters) = (port_of(id), first_port + 2 * NODES_MAX + id, voters.join(","));
+    let voter_roles = if has_witness && id == CONTROLLERS { "witness" } else { "broker,controller" };
+    let (replicas, spare) = if has_witness { (2, "the witness") } else { (3, "the third replica") };
     let (roles, controller_listener) = match id <= CONTROLLERS {
-        true => ("broker,controller", format!(",CONTROLLER://127.0.0.1:{}", port + 1)),
+        true => (voter_roles, format!(",CONTROLLER://127.0.0.1:{}", port + 1)),
         false => ("broker", String::new()),
     };
     format!(
@@ -213,9 +217,9 @@ fn properties(id: u16, first_port: u16) -> String {
          # The node runs in the folder of this file.\n\
          log.dirs=data\n\
          \n\
-         # Each partition has three replicas. Writes with acks=all need two in-sync replicas, so one node can fail.\n\
+         # Writes with acks=all need two copies. With {spare}, one node can fail.\n\
          num.partitions=3\n\
-         default.replication.factor=3\n\
+         default.replication.factor={replicas}\n\
          min.insync.replicas=2\n\
          \n\
          # These values are smaller than the defaults, so that experiments are quick and all nodes fit on one machine.\n\
@@ -232,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_first_three_nodes_are_controllers_and_no_port_is_used_twice() {
-        let config = |id| overridden(Properties::parse(&properties(id, 9092)).unwrap(), &[]).unwrap();
+        let config = |id| overridden(Properties::parse(&properties(id, 9092, false)).unwrap(), &[]).unwrap();
         let ports = |id| {
             let network = config(id).network.clone();
             network.listeners.iter().chain(&network.controller_listeners).map(|it| it.port).collect::<Vec<_>>()

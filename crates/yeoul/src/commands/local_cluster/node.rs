@@ -46,7 +46,8 @@ impl State {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 pub struct NodeStatus {
     pub id: i32,
-    /// The address for clients.
+    pub is_witness: bool,
+    /// The address for clients. Only brokers use that of a witness.
     pub address: String,
     pub controller_address: Option<String>,
     /// The address of the console for a browser.
@@ -64,7 +65,8 @@ impl NodeStatus {
         let controller_address = config.network.controller_listeners.first().map(local_address);
         let http = configured_address(config).filter(|(host, port)| config::is_loopback(host) && *port != 0);
         let console = http.filter(|_| config.monitoring.has_console).map(|(host, port)| url(config, host, port));
-        Ok(NodeStatus { id, address, controller_address, console, process: None, state: State::Stopped })
+        let is_witness = config.node.roles.witness;
+        Ok(NodeStatus { id, is_witness, address, controller_address, console, process: None, state: State::Stopped })
     }
 }
 
@@ -83,6 +85,11 @@ impl fmt::Display for NodeStatus {
 
 fn local_address(listener: &Listener) -> String {
     HostPort(if listener.host.is_empty() { "127.0.0.1" } else { &listener.host }, listener.port).to_string()
+}
+
+/// Returns the nodes that serve clients.
+pub fn brokers(nodes: &[NodeStatus]) -> impl Iterator<Item = &NodeStatus> {
+    nodes.iter().filter(|node| !node.is_witness)
 }
 
 /// Returns whether more than half of the controllers run.

@@ -10,7 +10,7 @@ use yeoul_tools::terminal::failure::Failure;
 
 use super::control::{self, Operation, Request, Status};
 use super::directory::{PROPERTIES, Root};
-use super::node::{Node, NodeStatus, State};
+use super::node::{Node, NodeStatus, State, brokers};
 use super::view::{self, ClusterView, Observer};
 use super::{POLL_INTERVAL, StartArgs, WAIT_MAX, changes};
 use crate::commands::server::program;
@@ -149,14 +149,22 @@ async fn is_ready(nodes: &[NodeStatus]) -> Result<bool, Failure> {
 
 fn greeting(root: &Root, nodes: &[NodeStatus]) -> String {
     let (version, program, path) = (env!("CARGO_PKG_VERSION"), program(), root.path.display());
-    let addresses: Vec<&str> = nodes.iter().map(|node| node.address.as_str()).collect();
+    let addresses: Vec<&str> = brokers(nodes).map(|node| node.address.as_str()).collect();
     let (count, addresses) = (addresses.len(), addresses.join(","));
-    let consoles: Vec<&str> = nodes.iter().filter_map(|node| node.console.as_deref()).collect();
+    let consoles: Vec<&str> = brokers(nodes).filter_map(|node| node.console.as_deref()).collect();
     let console = if consoles.is_empty() { String::new() } else { format!("Console: {}\n", consoles.join(" or ")) };
+    let (kind, witness) = match nodes.iter().find(|node| node.is_witness) {
+        Some(node) => (
+            "brokers and a witness",
+            format!("Node {} is the witness. It votes, and stores new records only while a broker is away.\n", node.id),
+        ),
+        None => ("nodes", String::new()),
+    };
     let [kill, status, restart] = ["kill 2", "status", "restart 2"].map(|action| root.command(action));
     format!(
         "\n\
-         Yeoul {version} is ready with {count} nodes: any Kafka client can connect to {addresses}\n\
+         Yeoul {version} is ready with {count} {kind}: any Kafka client can connect to {addresses}\n\
+         {witness}\
          {console}\
          Each node has its {PROPERTIES}, server.log and data in {path}/node-ID\n\
          \n\

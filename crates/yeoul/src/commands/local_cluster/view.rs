@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use client::{ClientOptions, Connection, TopicPartition};
 use protocol::Request;
-use protocol::messages::{DescribeClusterRequest, MetadataRequest, MetadataResponse};
+use protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, MetadataRequest, MetadataResponse};
 use tokio::time::timeout;
 
-use super::node::{NodeStatus, State, has_majority};
+use super::node::{NodeStatus, State, brokers, has_majority};
+use crate::commands::rebalance::survey::Disks;
 
 /// After this time without a response, the observer asks another node.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
@@ -22,6 +23,8 @@ pub struct ClusterView {
     /// The brokers that are not fenced.
     pub brokers: BTreeSet<i32>,
     pub partitions: BTreeMap<TopicPartition, PartitionView>,
+    /// The partitions of which the witness has a log.
+    pub at_witness: BTreeSet<TopicPartition>,
 }
 
 /// The replicas of a partition, as node IDs.
@@ -33,7 +36,11 @@ pub struct PartitionView {
 }
 
 impl ClusterView {
-    fn of(metadata: MetadataResponse, active_controller: Option<i32>) -> ClusterView {
+    fn of(
+        metadata: MetadataResponse,
+        active_controller: Option<i32>,
+        at_witness: BTreeSet<TopicPartition>,
+    ) -> ClusterView {
         let mut partitions = BTreeMap::new();
         for topic in metadata.topics {
             for partition in topic.partitions {
@@ -44,7 +51,7 @@ impl ClusterView {
             }
         }
         let brokers = metadata.brokers.iter().map(|broker| broker.node_id).collect();
-        ClusterView { active_controller, brokers, partitions }
+        ClusterView { active_controller, brokers, partitions, at_witness }
     }
 
     /// Returns how many replicas, in-sync replicas and leaders a node has.
@@ -64,6 +71,8 @@ pub struct Observer {
     connections: HashMap<String, Connection>,
     /// The running nodes, in the order in which they started or resumed. The last nodes may still have old metadata.
     sources: Vec<NodeStatus>,
+    /// The last answer of the witness.
+    at_witness: BTreeSet<TopicPartition>,
 }
 
 impl Observer {
@@ -73,13 +82,24 @@ impl Observer {
         let new = nodes.iter().filter(|node| node.state == State::Running && !self.sources.contains(node));
         self.sources.extend(new.cloned().collect::<Vec<_>>());
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-        for source in self.sources.clone() {
+        // The witness reacts to the metadata, so this order prints the cause before the effect.
+        self.ask_witness().await;
+        for source in brokers(&self.sources.clone()) {
             if let Some(metadata) = self.call(&source.address, &request).await {
                 let active_controller = if has_majority(nodes) { self.active_controller().await } else { None };
-                return Some(ClusterView::of(metadata, active_controller));
+                return Some(ClusterView::of(metadata, active_controller, self.at_witness.clone()));
             }
         }
         None
+    }
+
+    /// The metadata for clients does not show the witness, but its disk shows its work.
+    async fn ask_witness(&mut self) {
+        if let Some(witness) = self.sources.iter().find(|node| node.is_witness).cloned()
+            && let Some(response) = self.call(&witness.address, &DescribeLogDirsRequest { topics: None }).await
+        {
+            self.at_witness = Disks::of(response.results).sizes.into_keys().collect();
+        }
     }
 
     /// Asks the controllers, because brokers name a random broker as the controller.
@@ -109,9 +129,9 @@ impl Observer {
     }
 }
 
-/// Returns whether a node responds to clients and is not fenced.
+/// Returns whether a node responds to clients and is not fenced. A witness lists only the brokers, and first responds when it is unfenced.
 pub async fn is_serving(node: &NodeStatus) -> bool {
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
     let metadata = Observer::default().call(&node.address, &request).await;
-    metadata.is_some_and(|metadata| metadata.brokers.iter().any(|broker| broker.node_id == node.id))
+    metadata.is_some_and(|metadata| node.is_witness || metadata.brokers.iter().any(|broker| broker.node_id == node.id))
 }

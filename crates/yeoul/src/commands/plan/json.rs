@@ -43,6 +43,7 @@ fn choice(plan: &Plan, offer: &Offer) -> Value {
     json!({
         "choice": offer.choice.id(), "zones": offer.workload.zones, "replicas": offer.workload.replicas,
         "machine": offer.size.machine, "brokers": offer.size.brokers, "diskGib": offer.disk_gib,
+        "witness": offer.witness.map(|it| json!({ "machine": it.machine, "diskGib": it.disk_gib })),
         "betweenZonesMibPerSecond": offer.workload.zone_traffic(),
         "limit": offer.size.limit.name(), "load": offer.size.load, "survivesAZone": offer.survives_a_zone(),
         "charges": Vec::from_iter(offer.charges.iter().map(charge)),

@@ -1,6 +1,8 @@
 //! A plan as tables and sentences. Pure.
 
-use plan::{BreakEven, Choice, MIB, Offer, Part, Plan, Price, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX};
+use plan::{
+    BreakEven, Choice, MIB, Offer, Part, Plan, Price, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX, Witness,
+};
 use yeoul_tools::terminal::columns::{MISSING, aligned};
 use yeoul_tools::terminal::units::{counted, size, span};
 
@@ -80,10 +82,14 @@ fn inputs(plan: &Plan) -> String {
 fn size_row(offer: &Offer) -> Vec<String> {
     let brokers = offer.size.brokers;
     let disk = size((offer.disk_gib / brokers as f64 * 1024.0 * MIB) as u64);
+    let of_witness = |it: Witness| {
+        (format!(" + witness {}", it.machine), format!(" + {}", size((it.disk_gib * 1024.0 * MIB) as u64)))
+    };
+    let (witness, witness_disk) = offer.witness.map(of_witness).unwrap_or_default();
     vec![
         name(offer),
-        format!("{brokers} x {}", offer.size.machine),
-        if offer.disk_gib > 0.0 { format!("{brokers} x {disk}") } else { MISSING.to_owned() },
+        format!("{brokers} x {}{witness}", offer.size.machine),
+        if offer.disk_gib > 0.0 { format!("{brokers} x {disk}{witness_disk}") } else { MISSING.to_owned() },
         if offer.workload.zones > 1 { rate(offer.workload.zone_traffic()) } else { MISSING.to_owned() },
         format!("{}, {:.0} % used", offer.size.limit.name(), offer.size.load * 100.0),
     ]
@@ -146,7 +152,14 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             "Some choices have more brokers than the partitions have replicas, so they cannot share the load. Raise --partitions.",
         ),
         (it.zones == 2, "The controllers need a third zone to survive the loss of any zone. No total includes it."),
-        (it.replicas < 3, "With fewer than 3 replicas, a failed broker stops writes or puts records at risk."),
+        (
+            plan.lacks_redundancy(),
+            "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.",
+        ),
+        (
+            plan.offers.iter().any(|offer| offer.witness.is_some()),
+            "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.",
+        ),
         ((it.zones, it.replicas) != (3, 3), "Amazon MSK always has 3 replicas in 3 zones in this plan."),
         (
             it.local_retention_hours.is_some(),
@@ -200,7 +213,7 @@ pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
             "Consumers read in their own zone, which needs client.rack and the brokers' replica.selector.class. Otherwise add --leader-reads.",
         ),
         (
-            it.zones > 1 && it.replicas != it.zones,
+            it.zones > 1 && it.replicas != it.broker_zones(),
             "The numbers of replicas and zones differ, so Yeoul's traffic between zones is an upper limit.",
         ),
         (

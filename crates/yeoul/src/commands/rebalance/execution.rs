@@ -114,7 +114,8 @@ impl<'a> Execution<'a> {
         if targets.is_empty() {
             return Ok(());
         }
-        let request = async || match self.cluster.alter_partition_reassignments(&targets, false).await {
+        let adds_replicas = self.args.min_replicas.is_some();
+        let request = async || match self.cluster.alter_partition_reassignments(&targets, adds_replicas).await {
             // Apache Kafka can protect the replication factor since 4.1.
             Err(ClientError::Encode(_)) => self.cluster.alter_partition_reassignments(&targets, true).await,
             outcome => outcome,

@@ -128,25 +128,28 @@ pub struct Plan {
     pub brokers: BTreeMap<i32, BrokerPlan>,
     pub moves: Vec<Move>,
     pub warnings: Vec<String>,
-    /// The partitions that stay on a draining broker, by reason.
-    undrained: BTreeMap<String, Vec<TopicPartition>>,
+    /// The partitions that stay on a draining broker or lack replicas, by task and reason.
+    impossible: BTreeMap<(&'static str, String), Vec<TopicPartition>>,
 }
 
 impl Plan {
-    /// Plans the moves. `tolerance` is a fraction.
-    pub fn new(survey: &Survey, drained: &[i32], tolerance: f64) -> Plan {
+    /// Plans the moves. `tolerance` is a fraction. With `replicas_min` above 0, the plan only adds replicas and changes leaders.
+    pub fn new(survey: &Survey, drained: &[i32], replicas_min: usize, tolerance: f64) -> Plan {
         let broker = |id| {
             let (rack, state) = (survey.racks.get(&id).cloned().flatten(), BrokerState::of(id, survey, drained));
             (id, BrokerPlan { rack, state, before: Load::default(), after: Load::default() })
         };
         let mut plan = Plan { brokers: survey.brokers().into_iter().map(broker).collect(), ..Plan::default() };
         let partitions = plan.planner_partitions(survey);
-        let targets = rebalancer::plan(&plan.planner_brokers(survey), &partitions, tolerance);
+        let targets = match replicas_min {
+            0 => rebalancer::plan(&plan.planner_brokers(survey), &partitions, tolerance),
+            _ => rebalancer::grow(&plan.planner_brokers(survey), &partitions, replicas_min, tolerance),
+        };
         for (((partition, before), load), replicas) in survey.partitions.iter().zip(partitions).zip(targets) {
             let (partition, before, Partition { bytes, traffic, .. }) = (partition.clone(), before.clone(), load);
             let mut it = Move { partition, before, replicas, bytes, copied_bytes: 0, traffic };
             it.update_copied_bytes(&survey.disks);
-            plan.add(it);
+            plan.add(it, replicas_min);
         }
         plan.warnings = plan.broker_warnings().chain(plan.rack_warning()).collect();
         plan
@@ -187,7 +190,7 @@ impl Plan {
         }
     }
 
-    fn add(&mut self, it: Move) {
+    fn add(&mut self, it: Move, replicas_min: usize) {
         let can_lead = |id: &i32| it.before.isr.contains(id) || it.added().any(|added| added == *id);
         let candidates = it.replicas.iter().take(1).chain(&it.before.leader).chain(&it.replicas).copied();
         let leader = it.before.leader.and(candidates.filter(can_lead).find(|id| it.replicas.contains(id)));
@@ -197,10 +200,12 @@ impl Plan {
         for &id in &it.replicas {
             self.brokers.entry(id).and_modify(|broker| broker.after.add(&it, leader == Some(id)));
         }
-        if it.replicas.iter().any(|id| self.brokers[id].state == BrokerState::Draining) {
+        let is_short = it.replicas.len() < replicas_min;
+        if is_short || it.replicas.iter().any(|id| self.brokers[id].state == BrokerState::Draining) {
             let no_broker = "each live broker already has a replica or lacks disk space. Add a broker";
             let reason = self.obstacle(&it.before).unwrap_or_else(|| no_broker.to_owned());
-            self.undrained.entry(reason).or_default().push(it.partition.clone());
+            let task = if is_short { "add replicas to" } else { "drain" };
+            self.impossible.entry((task, reason)).or_default().push(it.partition.clone());
         }
         if it.changes_brokers() || it.replicas != it.before.replicas || it.before.needs_election() {
             self.moves.push(it);
@@ -230,12 +235,12 @@ impl Plan {
         changed.map(|it| (it.partition.clone(), it.replicas.clone())).collect()
     }
 
-    /// Fails if a draining broker keeps replicas.
-    pub fn check_drained(&self) -> Result<(), Failure> {
-        let line = |(reason, partitions): (&String, &Vec<TopicPartition>)| {
-            format!("cannot drain {}: {reason}", some_of(partitions))
+    /// Fails if a draining broker keeps replicas, or if a partition keeps too few.
+    pub fn check_complete(&self) -> Result<(), Failure> {
+        let line = |((task, reason), partitions): (&(&str, String), &Vec<TopicPartition>)| {
+            format!("cannot {task} {}: {reason}", some_of(partitions))
         };
-        let lines: Vec<String> = self.undrained.iter().map(line).collect();
+        let lines: Vec<String> = self.impossible.iter().map(line).collect();
         if lines.is_empty() { Ok(()) } else { Err(Failure::Failed(lines.join("\n"))) }
     }
 }

@@ -88,8 +88,8 @@ fn a_drain_explains_why_a_replica_stays() {
     let error = |assignment, free_bytes| {
         let disks = [(1, disks(0)), (2, disks(free_bytes))].into();
         let (racks, partitions) = ([(1, None), (2, None)].into(), observed(assignment).partitions);
-        let plan = Plan::new(&Survey { racks, disks, partitions, ..Survey::default() }, &[1], 0.05);
-        plan.check_drained().err().map(|failure| failure.into_reason()).unwrap_or_default()
+        let plan = Plan::new(&Survey { racks, disks, partitions, ..Survey::default() }, &[1], 0, 0.05);
+        plan.check_complete().err().map(|failure| failure.into_reason()).unwrap_or_default()
     };
     assert_eq!(error(in_sync(&[1]), 2000), "");
     assert!(error(in_sync(&[1]), 1000).contains("disk space"));
@@ -109,4 +109,16 @@ fn the_time_left_follows_the_speed_so_far_or_the_throttle() {
 #[test]
 fn the_throttled_replicas_include_those_of_the_operator() {
     assert_eq!([None, Some("0:1, 2:3"), Some("*")].map(|list| merged(list, "0:1")), ["0:1", "0:1,2:3", "*"]);
+}
+
+#[test]
+fn added_replicas_share_the_leaders_and_need_enough_brokers() {
+    let (racks, disks) = ([(1, None), (2, None)].into(), [(1, disks(0)), (2, disks(2000))].into());
+    let partitions = (1..=4).map(|index| (partition(index), in_sync(&[1]))).collect();
+    let survey = Survey { racks, disks, partitions, ..Survey::default() };
+    let plan = Plan::new(&survey, &[], 2, 0.05);
+    assert!(plan.check_complete().is_ok());
+    assert!(plan.brokers.values().all(|it| (it.after.replicas, it.after.leaders) == (4, 2)));
+    let reason = Plan::new(&survey, &[], 3, 0.05).check_complete().unwrap_err().into_reason();
+    assert!(reason.starts_with("cannot add replicas to t-1"), "{reason}");
 }

@@ -93,6 +93,8 @@ pub struct Plan {
     /// An absolute path.
     pub directory: String,
     pub nodes: Vec<Node>,
+    /// Whether the last node is a witness, which has no listener CLIENTS.
+    pub has_witness: bool,
     pub user: String,
     pub password: String,
 }
@@ -108,25 +110,35 @@ impl Plan {
         format!("{}/data", self.folder(node))
     }
 
+    fn brokers(&self) -> &[Node] {
+        &self.nodes[..self.nodes.len() - usize::from(self.has_witness)]
+    }
+
     fn bootstrap_servers(&self, offset: u16) -> String {
-        self.nodes.iter().map(|node| node.address(offset)).collect::<Vec<_>>().join(",")
+        self.brokers().iter().map(|node| node.address(offset)).collect::<Vec<_>>().join(",")
     }
 
     /// Returns the `server.properties` of a node.
     pub fn server_settings(&self, node: &Node) -> String {
         let (id, user, folder, data) = (node.id, &self.user, escaped(&self.folder(node)), escaped(&self.data(node)));
         let is_controller = id <= CONTROLLERS_MAX;
-        let roles = if is_controller { "broker,controller" } else { "broker" };
+        let is_witness = !self.brokers().contains(node);
+        let roles = match (is_witness, is_controller) {
+            (true, _) => "witness",
+            (_, true) => "broker,controller",
+            _ => "broker",
+        };
         let listeners = |address: fn(&Node, u16) -> String| {
             let all =
                 [("CLIENTS", 0), ("NODES", 2), ("CONTROLLER", 1)].into_iter().take(2 + usize::from(is_controller));
-            all.map(|(name, offset)| format!("{name}://{}", address(node, offset))).collect::<Vec<_>>().join(",")
+            let own = all.skip(is_witness.into());
+            own.map(|(name, offset)| format!("{name}://{}", address(node, offset))).collect::<Vec<_>>().join(",")
         };
         let (bound, advertised) = (listeners(Node::bound), listeners(Node::address));
         let voters = self.nodes.iter().take(CONTROLLERS_MAX).map(|node| format!("{}@{}", node.id, node.address(1)));
         let voters = voters.collect::<Vec<_>>().join(",");
-        let (mechanisms, replicas) = (MECHANISMS.join(","), self.nodes.len().min(3));
-        let (in_sync, http_port) = (replicas.div_ceil(2), node.http_port());
+        let (mechanisms, replicas) = (MECHANISMS.join(","), self.brokers().len().min(3));
+        let (in_sync, http_port) = (self.nodes.len().min(3).div_ceil(2), node.http_port());
         format!(
             "process.roles={roles}
 node.id={id}
@@ -263,7 +275,13 @@ mod tests {
     fn plan(cluster: &[&str], names: &[&str]) -> Plan {
         let owned = |words: &[&str]| words.iter().map(|word| word.to_string()).collect::<Vec<_>>();
         let nodes = nodes(&owned(cluster), &owned(names), 9092).unwrap();
-        Plan { directory: r"/여울 a\b".into(), nodes, user: "admin".into(), password: "secret".into() }
+        Plan {
+            directory: r"/여울 a\b".into(),
+            nodes,
+            has_witness: false,
+            user: "admin".into(),
+            password: "secret".into(),
+        }
     }
 
     fn config(plan: &Plan, index: usize) -> BrokerConfig {
@@ -276,6 +294,15 @@ mod tests {
         let bound = |names| config(&plan(&[], names), 0).network.listeners[0].host.clone();
         assert_eq!([bound(&[]), bound(&["a.example", "::1"]), bound(&["fd00::1"])], ["127.0.0.1", "", "::"]);
         assert!(nodes(&[], &["0.0.0.0".into()], 9092).is_err() && nodes(&[], &[], 65_534).is_err());
+    }
+
+    #[test]
+    fn clients_do_not_learn_of_the_witness() {
+        let plan = Plan { has_witness: true, ..plan(&["a", "b", "w"], &[]) };
+        let witness = config(&plan, 2);
+        assert_eq!(plan.bootstrap_servers(0), "a:9092,b:9092");
+        assert!(witness.node.roles.witness && witness.network.listeners.iter().all(|it| it.name == "NODES"));
+        assert!(plan.server_settings(&plan.nodes[0]).contains("factor=2\nmin.insync.replicas=2"));
     }
 
     #[test]

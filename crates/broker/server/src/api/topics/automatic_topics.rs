@@ -122,8 +122,9 @@ async fn create_here(
 }
 
 fn request(broker: &Broker, names: Vec<String>) -> CreateTopicsRequest {
-    let config = broker.node.config();
-    let topics = names.into_iter().map(|name| internal_topics::creatable(&config, name)).collect();
+    let (config, published) = (broker.node.config(), broker.node.published());
+    let topics =
+        names.into_iter().map(|name| internal_topics::creatable(&config, &published.image.cluster, name)).collect();
     CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false }
 }
 

@@ -3,7 +3,7 @@
 use metadata::Image;
 
 use crate::Broker;
-use crate::node::internal_topics::CONSUMER_OFFSETS;
+use crate::node::internal_topics::{CONSUMER_OFFSETS, creatable};
 
 /// Whether all groups have to wait, because the topic does not exist and cannot be created. Logs it once a minute.
 pub(crate) fn groups_wait(broker: &Broker) -> bool {
@@ -29,7 +29,8 @@ fn log(effect: &str, reason: &str) {
 }
 
 fn missing_replicas(broker: &Broker) -> Option<String> {
-    reason(&broker.node.published().image, broker.node.config().offsets_topic.replication_factor)
+    let image = &broker.node.published().image;
+    reason(image, creatable(&broker.node.config(), &image.cluster, CONSUMER_OFFSETS.to_owned()).replication_factor)
 }
 
 fn reason(image: &Image, factor: i16) -> Option<String> {

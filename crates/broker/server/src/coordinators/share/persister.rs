@@ -132,7 +132,8 @@ async fn attempt<R: StateRequest>(broker: &Arc<Broker>, key: &SharePartitionKey,
 fn find_coordinator(broker: &Arc<Broker>, key: &SharePartitionKey) -> Option<i32> {
     let published = broker.node.published();
     let Some(partition) = partition_in(&published.image, SHARE_GROUP_STATE, &key.to_string()) else {
-        request_topic(broker, internal_topics::creatable(&broker.node.config(), SHARE_GROUP_STATE.to_owned()));
+        let (config, name) = (broker.node.config(), SHARE_GROUP_STATE.to_owned());
+        request_topic(broker, internal_topics::creatable(&config, &broker.node.published().image.cluster, name));
         return None;
     };
     Some(partition.leader).filter(|leader| *leader >= 0)

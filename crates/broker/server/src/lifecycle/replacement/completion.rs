@@ -22,10 +22,7 @@ type Failure = Box<dyn Error + Send + Sync>;
 
 /// Makes a controller a voter, and waits for the replicas of a broker. `endpoints` are the advertised controller listeners.
 pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
-    let status = broker.node.quorum.voter_status().wait_for(|status| *status != VoterStatus::Blank).await;
-    if broker.node.config().node.roles.controller && status == Ok(VoterStatus::Observer) {
-        become_voter(&broker, &endpoints).await;
-    }
+    join_voters(Arc::clone(&broker), endpoints).await;
     let (id, leaderless) = (broker.node.id, wait_for_replicas(&broker).await.leaderless);
     if leaderless > 0 {
         let hint = "`yeoul topics --describe --unavailable-partitions` lists them";
@@ -38,11 +35,19 @@ pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
     tracing::info!("replacing node {id}: complete");
 }
 
+/// Makes a controller a voter, if it is an observer.
+pub(crate) async fn join_voters(broker: Arc<Broker>, endpoints: Vec<Listener>) {
+    let status = broker.node.quorum.voter_status().wait_for(|status| *status != VoterStatus::Blank).await;
+    if broker.node.config().node.roles.controller && status == Ok(VoterStatus::Observer) {
+        become_voter(&broker, &endpoints).await;
+    }
+}
+
 async fn become_voter(broker: &Broker, endpoints: &[Listener]) {
     let warnings = LogLimiter::each_minute();
     while let Err(reason) = replace_voter(broker, endpoints).await {
         if warnings.admit(broker.node.host.clock.monotonic()).is_some() {
-            tracing::warn!(%reason, "replacing node {}: cannot join the voters; retrying", broker.node.id);
+            tracing::warn!(%reason, "node {} cannot join the voters; retrying", broker.node.id);
         }
         sleep(RETRY).await;
     }
@@ -99,7 +104,7 @@ impl ReplicaCounts {
         let mut counts = ReplicaCounts::default();
         for (_, _, partition) in image.topics.indexed(Index::Broker(node_id)) {
             match partition.isr.contains(&node_id) {
-                _ if partition.leader < 0 => counts.leaderless += 1,
+                _ if partition.leading_broker().is_none() => counts.leaderless += 1,
                 true => counts.in_sync += 1,
                 false => counts.copying += 1,
             }

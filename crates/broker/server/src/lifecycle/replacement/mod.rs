@@ -21,7 +21,7 @@ use protocol::messages::describe_quorum_response::PartitionData;
 use quorum::Quorum;
 use tokio::time::sleep;
 
-pub(crate) use completion::complete;
+pub(crate) use completion::{complete, join_voters};
 pub(crate) use preparation::Preparation;
 use rules::{Obstacle, Survey};
 

@@ -162,7 +162,11 @@ impl Preparation<'_> {
                 result = attempt() => result,
             };
             match result {
-                Err(Obstacle::NoLeader | Obstacle::NoMajority) if Instant::now() < deadline => sleep(RETRY).await,
+                Err(Obstacle::NoLeader | Obstacle::NoMajority | Obstacle::AtWitness(_))
+                    if Instant::now() < deadline =>
+                {
+                    sleep(RETRY).await
+                }
                 Err(obstacle @ (Obstacle::Copying | Obstacle::Unfenced)) => {
                     self.report_wait(&obstacle);
                     deadline = Instant::now() + QUORUM_WAIT_MAX;

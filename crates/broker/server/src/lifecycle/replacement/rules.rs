@@ -38,6 +38,11 @@ pub(super) enum Obstacle {
          delete these topics, run an unclean `yeoul leader-election`, or add --accept-data-loss"
     )]
     DataLoss { count: usize, names: String },
+    #[error(
+        "the other broker has not yet copied the newest records of {0} from the witness. Start both, and repeat this command when \
+         `yeoul status` shows a leader. If that broker has lost its disk too, add --accept-data-loss and run an unclean election"
+    )]
+    AtWitness(String),
 }
 
 /// Two descriptions of the quorum by the same leader. A node runs if it has fetched between them.
@@ -105,10 +110,15 @@ impl Survey {
 /// Checks that other brokers, or the remaining log directories of this broker, have all committed records.
 pub(super) fn check_records(image: &Image, node_id: i32, remaining: &[Uuid]) -> Result<(), Obstacle> {
     let is_lost = |partition: &Partition| {
-        let complete = partition.replicas.iter().filter(|id| partition.has_committed_records(**id));
-        complete.eq([&node_id]) && !remaining.contains(&partition.directory_of(node_id))
+        let mut complete = partition.replicas.iter().filter(|id| partition.has_committed_records(**id));
+        // A witness has only the newest records, and needs the history of a broker.
+        let is_needed = partition.has_committed_records(node_id) || partition.witness().is_some();
+        is_needed && complete.all(|id| *id == node_id) && !remaining.contains(&partition.directory_of(node_id))
     };
     let lost = || image.topics.indexed(Index::Broker(node_id)).filter(|(_, _, partition)| is_lost(partition));
+    if let Some((topic, number, _)) = lost().find(|(_, _, partition)| partition.witness().is_some()) {
+        return Err(Obstacle::AtWitness(format!("{}-{number}", topic.name)));
+    }
     let names: Vec<_> = lost().take(NAMED_MAX).map(|(topic, number, _)| format!("{}-{number}", topic.name)).collect();
     if names.is_empty() { Ok(()) } else { Err(Obstacle::DataLoss { count: lost().count(), names: names.join(", ") }) }
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use config::Scope;
+use metadata::WITNESS_VERSION;
 use protocol::ErrorCode;
 use protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use protocol::messages::metadata_response::MetadataResponsePartition;
@@ -125,6 +126,7 @@ fn partition_problem(partition: &MetadataResponsePartition, is_moving: bool) -> 
 
 fn judge_redundancy(facts: &Facts, topic: &str, replicas: usize, min_isr: Option<&usize>, findings: &mut Findings) {
     let subject = format!("topic {topic}");
+    let has_witness = replicas == 2 && facts.features.contains_key(WITNESS_VERSION);
     if replicas == 1 {
         let problem = "the replication factor is 1, so partitions are offline while their broker restarts";
         findings.warn(
@@ -133,7 +135,7 @@ fn judge_redundancy(facts: &Facts, topic: &str, replicas: usize, min_isr: Option
             problem,
             "plan a short halt, or add replicas with `yeoul reassign-partitions`",
         );
-    } else if min_isr.is_some_and(|min_isr| *min_isr >= replicas && replicas > 1) {
+    } else if !has_witness && min_isr.is_some_and(|min_isr| *min_isr >= replicas && replicas > 1) {
         let problem = "`min.insync.replicas` is not below the replication factor, so writes with acks=all fail while a broker restarts";
         let entity = format!("--entity-type topics --entity-name {}", shell_word(topic));
         let command = facts.alter_command(&entity, &format!("--add-config min.insync.replicas={}", replicas - 1));

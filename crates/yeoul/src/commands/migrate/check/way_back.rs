@@ -4,7 +4,7 @@ use config::keys::broker::*;
 use config::keys::group::YEOUL_GROUP_OWNER;
 use config::keys::topic::YEOUL_GROWTH_STEPS;
 use config::{Overrides, Properties};
-use metadata::METADATA_VERSION;
+use metadata::{METADATA_VERSION, TAKEOVER_VERSION, WITNESS_VERSION};
 
 use super::facts::{Facts, Program};
 use super::features::release;
@@ -17,8 +17,22 @@ const OWN_PREFIX: &str = "yeoul.";
 const CONDITION_PREFIX: &str = "yeoul.group.allowed.";
 const VALIDATOR: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+const NO_WITNESS: &str = "Apache Kafka does not support a witness";
+const THIRD_BROKER: &str = "first make the witness a third broker: see docs/two-brokers.md";
+/// The features that keep Apache Kafka out, each with its problem and remedy.
+const OWN_FEATURES: [(&str, &str, &str); 2] = [
+    (WITNESS_VERSION, NO_WITNESS, THIRD_BROKER),
+    (
+        TAKEOVER_VERSION,
+        "Apache Kafka cannot join during a takeover",
+        "first bring the other machine back: see docs/take-over.md",
+    ),
+];
 
 pub fn judge(facts: &Facts, findings: &mut Findings) {
+    for (_, problem, remedy) in OWN_FEATURES.iter().filter(|(name, ..)| facts.features.contains_key(*name)) {
+        findings.block(Area::Features, "the cluster", problem, remedy);
+    }
     if let Some(release) = facts.features.get(METADATA_VERSION).and_then(|level| release(*level)) {
         let problem = format!("`{METADATA_VERSION}` needs Apache Kafka {release} or newer");
         findings.note(Area::Features, "the cluster", &problem, "do not start an older release");
@@ -81,6 +95,9 @@ fn judge_file(subject: &str, file: &Properties, findings: &mut Findings) {
     let own: Vec<&str> = file.iter().map(|(key, _)| key).filter(|key| key.starts_with(OWN_PREFIX)).collect();
     if !own.is_empty() {
         findings.note(Area::Settings, subject, &format!("Apache Kafka ignores {}", own.join(", ")), "none");
+    }
+    if file.text(PROCESS_ROLES).is_some_and(|roles| roles.contains("witness")) {
+        findings.block(Area::Features, subject, NO_WITNESS, THIRD_BROKER);
     }
     if file.text(YEOUL_AUDIT_FILE).is_some_and(|path| !path.is_empty()) {
         let remedy = "set the logger `kafka.authorizer.logger` to DEBUG";
