@@ -147,11 +147,6 @@ pub(crate) fn check_epochs(partition: &Partition, proposal: &Proposal) -> Result
 }
 
 fn check_isr(image: &Image, partition: &Partition, isr: &[i32], recovery: LeaderRecovery) -> Result<(), ErrorCode> {
-    // The witness can be unregistered without a change of the partition, so the leader must not wait for new metadata.
-    let is_former_witness = |id: &i32| image.cluster.broker(*id).is_none() && image.cluster.controller(*id).is_some();
-    if isr.iter().any(is_former_witness) {
-        return Err(ErrorCode::IneligibleReplica);
-    }
     let has_distinct_replicas =
         image.cluster.replicas_and_witness(partition).filter(|id| isr.contains(id)).count() == isr.len();
     let may_recover = partition.leader_recovery == LeaderRecovery::Recovering && isr.len() == 1;

@@ -298,7 +298,9 @@ fn requested(image: &Image, old: &Partition, cause: Cause<'_>) -> Partition {
         Cause::Move(_, leader) => (new.leader, new.isr) = (leader, vec![leader]),
         Cause::Reassignment(target) => start_reassignment(image, old, &mut new, target),
         Cause::Cancellation => keep_replicas(&mut new, old.original_replicas()),
-        Cause::Unfenced(_) | Cause::PreferredElection | Cause::UncleanElection => {}
+        // Rule 3: an eligible broker then leads, if one is available.
+        Cause::UncleanElection => new.isr = old.brokers_in_sync().collect(),
+        Cause::Unfenced(_) | Cause::PreferredElection => {}
     }
     new
 }

@@ -151,9 +151,10 @@ impl Partition {
         self.replicas.iter().copied().filter(|id| !self.adding_replicas.contains(id)).collect()
     }
 
-    /// Returns the number of replicas that a reassignment adds and that still lack committed records.
+    /// Returns the number of replicas that a reassignment adds and that still lack committed records. The leader's minimum does not
+    /// count them. With the [witness](Partition::witness), the number is 0: the leader could otherwise commit without an eligible replica.
     pub fn incomplete_new_replicas(&self) -> usize {
-        self.adding_replicas.iter().filter(|id| !self.has_committed_records(**id)).count()
+        self.adding_replicas.iter().filter(|id| !self.has_committed_records(**id) && self.witness().is_none()).count()
     }
 
     /// Returns the record that creates this partition.

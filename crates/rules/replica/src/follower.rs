@@ -86,21 +86,20 @@ impl Follower {
             return None;
         }
         let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, log.latest_epoch);
-        let (log_start, offset) = if self.doubts_start(log) { (0, 0) } else { (log.start, log.end) };
-        let offset = if self.probes_since_ms.is_some() { OFFSET_MAX } else { offset };
-        let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start };
+        let offset = if self.probes_since_ms.is_some() || self.doubts_start(log) { OFFSET_MAX } else { log.end };
+        let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start: log.start };
         self.step = Step::Fetching(position);
         Some(Effect::Fetch { leader: self.leader, position, backoff })
     }
 
-    /// Whether the follower must fetch like a new replica, to learn where the leader's log starts. A fetch from its own end could bring it
+    /// Whether the follower must fetch beyond the end of any log, to learn where the leader's log starts. Any valid fetch could bring it
     /// into the ISR without the leader's first records.
     fn doubts_start(&self, log: &LogOffsets) -> bool {
         !self.knows_start && log.latest_epoch.is_none() && log.is_empty() && log.start > 0
     }
 
     fn asks_for_start(&self, log: &LogOffsets) -> bool {
-        !self.knows_start && matches!(self.step, Step::Fetching(position) if position.offset < log.end)
+        self.probes_since_ms.is_none() && matches!(self.step, Step::Fetching(position) if position.offset > log.end)
     }
 
     pub(crate) fn log_flushed(&mut self, log: &LogOffsets) -> Option<Effect> {

@@ -2,6 +2,8 @@
 
 use protocol::ErrorCode;
 
+use crate::IsrMember;
+
 /// How long a request without an answer may still reach its receiver.
 pub(crate) const REQUEST_LIFETIME_MS: i64 = 30_000;
 
@@ -19,7 +21,8 @@ pub struct AlteredIsr {
 /// A change that the controller has not confirmed yet.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Proposal {
-    members: Vec<i32>,
+    /// A repeated request has the same broker epochs, because a new process of a member may have lost its records.
+    members: Vec<IsrMember>,
     /// Number of the latest request with this proposal.
     request: u64,
     /// Whether an earlier request with this proposal got no answer.
@@ -82,10 +85,9 @@ impl Isr {
 
     /// Whether the controller may count this replica as in sync, now or after a request that is on its way.
     pub(crate) fn may_contain(&self, broker_id: i32) -> bool {
-        let proposed = self.proposal.as_ref().map(|proposal| &proposal.members);
         let lost = self.lost_request.as_ref().map(|lost| &lost.members);
         self.committed.contains(&broker_id)
-            || proposed.is_some_and(|members| members.contains(&broker_id))
+            || self.proposed().iter().any(|member| member.broker_id == broker_id)
             || lost.is_some_and(|members| members.contains(&broker_id))
     }
 
@@ -94,14 +96,14 @@ impl Isr {
         self.proposal.is_none() && !self.rejected
     }
 
-    pub(crate) fn propose(&mut self, members: Vec<i32>, request: u64) {
+    pub(crate) fn propose(&mut self, members: Vec<IsrMember>, request: u64) {
         debug_assert!(self.can_propose(), "one AlterPartition request at a time");
         self.proposal = Some(Proposal { members, request, lost_request: false });
     }
 
-    /// Returns the proposed members. `None` if there is no proposal.
-    pub(crate) fn proposed(&self) -> Option<&[i32]> {
-        self.proposal.as_ref().map(|proposal| proposal.members.as_slice())
+    /// Returns the proposed members. Empty if there is no proposal.
+    pub(crate) fn proposed(&self) -> &[IsrMember] {
+        self.proposal.as_ref().map_or(&[], |proposal| &proposal.members)
     }
 
     /// Whether this is the latest request, and the proposal is not settled yet.
@@ -124,8 +126,8 @@ impl Isr {
             let until_ms = now_ms + REQUEST_LIFETIME_MS;
             // The requests of earlier proposals can still arrive too.
             let mut members = self.lost_request.take().map_or_else(Vec::new, |lost| lost.members);
-            members.retain(|member| !proposal.members.contains(member));
-            members.extend(proposal.members);
+            members.retain(|id| proposal.members.iter().all(|member| member.broker_id != *id));
+            members.extend(proposal.members.iter().map(|member| member.broker_id));
             self.lost_request = Some(LostRequest { members, until_ms });
         }
     }

@@ -200,7 +200,7 @@ impl Leader {
         settings: &Settings,
         high_watermark: i64,
         remove_lagging: bool,
-    ) -> Option<Vec<i32>> {
+    ) -> Option<Vec<IsrMember>> {
         let is_member = |follower: &RemoteReplica| self.isr.committed().contains(&follower.broker.id);
         let lags = |follower: &RemoteReplica| follower.lags(now, settings.replica_lag_time_max_ms);
         let belongs = |follower: &RemoteReplica| match is_member(follower) {
@@ -217,17 +217,16 @@ impl Leader {
             spare -= usize::from(leaves);
             !leaves
         };
-        let wanted = caught_up.filter(stays).map(|follower| follower.broker.id);
-        let is_current = wanted.clone().eq(self.in_sync_followers().map(|follower| follower.broker.id));
-        (self.isr.can_propose() && !is_current).then(|| std::iter::once(self.broker_id).chain(wanted).collect())
+        let wanted = caught_up.filter(stays).map(RemoteReplica::as_isr_member);
+        let is_current = wanted.clone().eq(self.in_sync_followers().map(RemoteReplica::as_isr_member));
+        let leader = IsrMember { broker_id: self.broker_id, broker_epoch: -1 };
+        (self.isr.can_propose() && !is_current).then(|| std::iter::once(leader).chain(wanted).collect())
     }
 
-    /// Returns the members of the proposed ISR with their broker epochs.
-    pub(crate) fn proposed_members(&self) -> Vec<IsrMember> {
-        let proposed = self.isr.proposed().unwrap_or_default();
-        let followers = self.followers.iter().filter(|follower| proposed.contains(&follower.broker.id));
-        let leader = IsrMember { broker_id: self.broker_id, broker_epoch: -1 };
-        std::iter::once(leader).chain(followers.map(RemoteReplica::as_isr_member)).collect()
+    /// Whether the proposed ISR contains the witness, or a former one.
+    pub(crate) fn proposes_witness(&self) -> bool {
+        let is_broker = |id: i32| self.followers.iter().any(|it| it.broker.id == id && !self.is_witness(it));
+        self.isr.proposed().iter().any(|member| member.broker_id != self.broker_id && !is_broker(member.broker_id))
     }
 
     /// Returns the highest offset that all replicas in sync have on disk. `None` while the high watermark must not rise.

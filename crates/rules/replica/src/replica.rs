@@ -261,7 +261,9 @@ impl Replica {
 
     fn isr_rejected(&mut self, now: Now, error: ErrorCode) {
         let Role::Leader(leader) = &mut self.role else { return };
-        match Rejection::of(error) {
+        // The witness can be unregistered without a change of the partition, so no new metadata would end the proposal.
+        let has_lost_witness = error == ErrorCode::InvalidRequest && leader.proposes_witness();
+        match if has_lost_witness { Rejection::Withdraw } else { Rejection::of(error) } {
             Rejection::Withdraw => leader.isr.withdraw(now.uptime_ms),
             Rejection::AwaitMetadata => {}
             Rejection::Retry => {
@@ -350,7 +352,7 @@ impl Replica {
             request: self.last_request,
             leader_epoch: self.leader_epoch,
             partition_epoch: self.partition_epoch,
-            isr: leader.proposed_members(),
+            isr: leader.isr.proposed().to_vec(),
         });
     }
 

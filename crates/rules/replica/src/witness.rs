@@ -28,8 +28,11 @@ impl LogOffsets {
 
     /// Rule 7: a witness can neither send nor compare the history. Any other answer would make the follower delete or skip records.
     pub(crate) fn check_can_serve(&self, position: &FetchPosition) -> Result<(), ErrorCode> {
-        let has =
-            |first: FirstBatch| position.offset > first.offset && position.last_fetched_epoch >= Some(first.epoch);
+        let FetchPosition { offset, last_fetched_epoch, log_start, .. } = *position;
+        // After a restart, a log that has deleted all its records has no epoch. It needs no history either.
+        let has = |first: FirstBatch| {
+            offset > first.offset && last_fetched_epoch.map_or(offset == log_start, |epoch| epoch >= first.epoch)
+        };
         if self.after_history().is_none_or(has) { Ok(()) } else { Err(ErrorCode::ReplicaNotAvailable) }
     }
 }

@@ -36,3 +36,4 @@ mod topic_ids;
 mod transaction_proofs;
 mod transactions;
 mod truncations;
+mod witness;

@@ -23,11 +23,11 @@ fn send(shell: &mut Shell, request: &AlterPartitionRequest) -> ErrorCode {
     response.topics[0].partitions[0].error_code.into()
 }
 
-fn ask(shell: &mut Shell, broker_id: i32, reason: MoveReason) -> bool {
+pub fn ask(shell: &mut Shell, broker_id: i32, reason: MoveReason) -> bool {
     send(shell, &request(shell, broker_id, reason)) == ErrorCode::None
 }
 
-fn state(shell: &Shell) -> (i32, &[i32], &[i32]) {
+pub fn state(shell: &Shell) -> (i32, &[i32], &[i32]) {
     (shell.partition(0).leader, &shell.partition(0).isr, &shell.partition(0).elr)
 }
 
@@ -39,7 +39,7 @@ fn lone_leader() -> Shell {
     shell
 }
 
-fn fence(shell: &mut Shell, broker_id: i32) -> bool {
+pub fn fence(shell: &mut Shell, broker_id: i32) -> bool {
     shell.heartbeat(&BrokerHeartbeatRequest { want_fence: true, ..alive(shell, broker_id) }).is_fenced
 }
 
@@ -100,7 +100,7 @@ fn replace(shell: &mut Shell, broker_id: i32) {
     shell.heartbeat(&alive(shell, broker_id));
 }
 
-fn elect_uncleanly(shell: &mut Shell) -> i32 {
+pub fn elect_uncleanly(shell: &mut Shell) -> i32 {
     shell.run(|_, context, _| {
         elect_leaders(context, &ElectLeadersRequest { election_type: 1, ..Default::default() })
             .expect("the type is valid")

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use metadata::{Image, LeaderRecovery, Partition};
 
+use crate::brokers::shell::WITNESS;
+
 pub type Checked = Result<(), &'static str>;
 
 pub const LOST_RECORDS: &str = "an in-sync or eligible replica lacks committed records";
@@ -44,12 +46,14 @@ impl Truth {
         let min_isr = self.min_isr_of(partition);
         self.check_election(image, partition)?;
         self.check_replicas(partition)?;
-        if isr.len() >= min_isr {
+        self.check_witness(image, partition)?;
+        let has_min_isr = isr.len() >= min_isr && *isr != [WITNESS];
+        if has_min_isr {
             self.candidates_min = min_isr;
         }
         require(isr.iter().chain(elr).all(|id| self.complete.contains(id)), LOST_RECORDS)?;
         require(isr.len() + elr.len() >= self.candidates_min, FEW_CANDIDATES)?;
-        require(elr.iter().all(|id| !isr.contains(id) && isr.len() < min_isr), WRONG_ELR)?;
+        require(elr.iter().all(|id| !isr.contains(id) && !has_min_isr), WRONG_ELR)?;
         require(isr.iter().all(|id| image.cluster.is_replica_online(partition, *id)), OFFLINE_MEMBER)?;
         let has_candidate = isr.iter().chain(elr).any(|id| image.cluster.is_replica_online(partition, *id));
         let has_leader = isr.contains(leader) && image.cluster.is_replica_online(partition, *leader);
@@ -61,6 +65,22 @@ impl Truth {
         self.min_isr.min(partition.replicas.len())
     }
 
+    /// Rules 1 to 3 of the witness. It discards its log in a leader epoch that begins without it.
+    fn check_witness(&mut self, image: &Image, partition: &Partition) -> Checked {
+        let is_new_epoch = partition.leader_epoch != self.previous.leader_epoch;
+        let is_electable = partition.has_committed_records(WITNESS);
+        if is_new_epoch && !is_electable {
+            self.complete.remove(&WITNESS);
+        }
+        if image.cluster.witness().is_some() && partition.brokers_in_sync().count() > 1 {
+            let has_epoch = is_new_epoch || self.previous.brokers_in_sync().count() > 1;
+            require(has_epoch && !is_electable, "two brokers in sync do not release the witness")?;
+        }
+        let may_lead = partition.isr == [WITNESS] && self.previous.has_committed_records(WITNESS);
+        require(partition.leader != WITNESS || may_lead, "the witness leads uncleanly, or in place of a broker")?;
+        require(!partition.last_known_elr.contains(&WITNESS), "the witness is the last leader")
+    }
+
     /// A broker deletes the log of a removed replica.
     fn check_replicas(&mut self, partition: &Partition) -> Checked {
         let Partition { replicas, adding_replicas, removing_replicas, .. } = partition;
@@ -68,7 +88,7 @@ impl Truth {
             self.complete.remove(removed);
             self.candidates_min = self.candidates_min.saturating_sub(1);
             require(
-                self.allows_unclean || !partition.isr.is_empty(),
+                self.allows_unclean || partition.brokers_in_sync().next().is_some(),
                 "a reassignment has removed the last in-sync replica",
             )?;
         }
@@ -85,13 +105,14 @@ impl Truth {
         // The proposal that completes a reassignment can add the new leader to the ISR.
         let has_joined = self.previous.removing_replicas.contains(&self.previous.leader)
             && partition.replicas == self.previous.target_replicas();
-        if is_new && !has_joined && !self.previous.has_committed_records(partition.leader) {
+        let follows_witness = self.previous.leader == WITNESS && partition.leader_recovery == LeaderRecovery::Recovered;
+        if is_new && !has_joined && !follows_witness && !self.previous.has_committed_records(partition.leader) {
             let is_last_resort = self.candidates_min == 0 && partition.leader == self.last_leader;
             require(self.allows_unclean || is_last_resort, "an unclean election was not allowed")?;
             require(partition.leader_recovery == LeaderRecovery::Recovering, "an unclean leader does not recover")?;
             (self.complete, self.candidates_min) = ([partition.leader].into(), 1);
         }
-        self.last_leader = partition.leader;
+        self.last_leader = partition.leading_broker().unwrap_or(self.last_leader);
         require(
             *self.broker_epochs.entry(partition.leader_epoch).or_insert(leader.broker_epoch) == leader.broker_epoch,
             SHARED_EPOCH,

@@ -6,4 +6,5 @@ mod lifecycle;
 mod scenarios;
 mod schedules;
 mod shell;
+mod witness;
 mod work;

@@ -1,5 +1,5 @@
 //! Random schedules of three brokers: crashes, lost responses, late proposals, failed directories, reassignments, new settings and new
-//! controllers.
+//! controllers. Odd seeds also have a witness.
 //!
 //! `SEED` is the first seed, and `CONTROLLER_SCHEDULES` is the number of schedules.
 
@@ -10,7 +10,7 @@ use protocol::messages::{AlterPartitionRequest, MetadataRecord};
 
 use crate::brokers::invariants::*;
 use crate::brokers::lifecycle::{exchange, running};
-use crate::brokers::shell::{Shell, directory, registration};
+use crate::brokers::shell::{Shell, WITNESS, directory, registration};
 
 const REPLICAS: [i32; 3] = [2, 3, 1];
 const STEPS: usize = 400;
@@ -61,7 +61,7 @@ impl World {
                 },
             )
         };
-        let processes = REPLICAS.map(start).into();
+        let processes = REPLICAS.into_iter().chain((seed % 2 == 1).then_some(WITNESS)).map(start).collect();
         shell.create(&[&REPLICAS]);
         REPLICAS.into_iter().for_each(|id| shell.assign(id));
         shell.loses = match mistake {
@@ -81,6 +81,10 @@ impl World {
         ((mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb) >> 33) as i64 % limit
     }
 
+    fn nodes(&self) -> Vec<i32> {
+        REPLICAS.into_iter().chain(self.shell.image().cluster.witness()).collect()
+    }
+
     fn process(&mut self, id: i32) -> &mut Process {
         self.processes.get_mut(&id).expect("each replica has a process")
     }
@@ -98,13 +102,18 @@ impl World {
     }
 
     fn step(&mut self) {
-        let (id, choice) = (self.below(3) as i32 + 1, self.below(6));
+        let nodes = self.nodes();
+        let (id, choice) = (nodes[self.below(nodes.len() as i64) as usize], self.below(6));
         match self.below(206) {
             0..90 => self.exchange(id, i64::from(choice == 0), choice == 1),
             90..115 => self.shell.now_ms += self.below(1000),
             115..135 => drop(self.shell.tick()),
             135..155 => {
-                let isr = REPLICAS.into_iter().filter(|_| self.below(4) > 0).collect();
+                // The witness joins only if all other followers lag.
+                let isr = match choice < 3 && nodes.contains(&WITNESS) {
+                    true => vec![self.shell.partition(0).leader, WITNESS],
+                    false => nodes.into_iter().filter(|_| self.below(4) > 0).collect(),
+                };
                 self.propose(isr);
             }
             155..170 => self.deliver(),
@@ -114,7 +123,7 @@ impl World {
             194..196 => self.disconnect(id),
             196 => self.fail_directory(id),
             197 => self.shell.change_controller(),
-            198 => self.set_min_isr(id as usize),
+            198 => self.set_min_isr(choice as usize % 3 + 1),
             200..205 => self.reassign(id, choice),
             205 => drop(self.shell.reassign(&[None])),
             _ => self.allow_unclean(choice < 2),
@@ -196,7 +205,7 @@ impl World {
         if self.proposal.is_some() || !self.replicates(self.shell.partition(0).leader) {
             return;
         }
-        isr.retain(|id| self.replicates(*id) && self.shell.partition(0).replicas.contains(id));
+        isr.retain(|id| self.replicates(*id) && (*id == WITNESS || self.shell.partition(0).replicas.contains(id)));
         self.truth.complete.extend(&isr);
         let request = self.proposal.insert(self.shell.proposal(0, &isr));
         if self.mistake == Some(Mistake::OmitBrokerEpochs) {
@@ -217,9 +226,9 @@ impl World {
         let current = proposals.filter(|proposal| proposal.partition_epoch == partition.partition_epoch);
         let proposed = current.flat_map(|proposal| &proposal.new_isr_with_epochs).map(|member| member.broker_id);
         let members: BTreeSet<i32> = proposed.chain(partition.isr.iter().copied()).collect();
-        let is_enough =
-            partition.isr.len() >= self.truth.min_isr_of(partition) || self.mistake == Some(Mistake::CommitBelowMinIsr);
-        if is_enough && self.replicates(partition.leader) && members.iter().all(|id| self.replicates(*id)) {
+        let min_isr = self.truth.min_isr.min(partition.replicas.len() - partition.incomplete_new_replicas());
+        let is_enough = partition.isr.len() >= min_isr || self.mistake == Some(Mistake::CommitBelowMinIsr);
+        if is_enough && partition.leading_broker().is_some() && members.iter().all(|id| self.replicates(*id)) {
             self.truth.complete = members;
         }
     }
@@ -228,14 +237,14 @@ impl World {
     fn heal(&mut self) -> Checked {
         self.allow_unclean(false);
         self.shell.reassign(&[Some(&REPLICAS)]);
-        REPLICAS.into_iter().for_each(|id| self.restart(id, false, false));
-        for id in REPLICAS.repeat(30) {
+        self.nodes().into_iter().for_each(|id| self.restart(id, false, false));
+        for id in self.nodes().repeat(30) {
             self.shell.now_ms += 200;
             self.exchange(id, 0, false);
             self.check()?;
             self.shell.tick();
             self.check()?;
-            self.propose(REPLICAS.to_vec());
+            self.propose(self.nodes());
             self.deliver();
             self.check()?;
         }
@@ -248,7 +257,7 @@ impl World {
 #[test]
 fn random_schedules_keep_the_invariants() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
-    for seed in (number("SEED", 0)..).take(number("CONTROLLER_SCHEDULES", 400) as usize) {
+    for seed in (number("SEED", 0)..).take(number("CONTROLLER_SCHEDULES", 500) as usize) {
         assert_eq!(World::new(seed, None).run(), Ok(()), "SEED={seed}");
     }
 }

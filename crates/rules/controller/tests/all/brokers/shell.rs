@@ -12,6 +12,9 @@ use protocol::{ErrorCode, Listener, Uuid};
 
 use crate::support::TestCluster;
 
+/// The node with this id registers as a witness.
+pub const WITNESS: i32 = 40;
+
 pub struct Shell {
     pub cluster: TestCluster,
     pub active: ActiveController,
@@ -161,7 +164,7 @@ pub fn registration(broker_id: i32, incarnation: u64, previous_broker_epoch: i64
         broker_id,
         cluster_id: "ours".into(),
         incarnation_id: Uuid(u128::from(incarnation).to_be_bytes()),
-        features: metadata::readable_features().map(feature).collect(),
+        features: metadata::registered_features(broker_id == WITNESS).map(feature).collect(),
         log_dirs: vec![directory(broker_id, 0), directory(broker_id, 1)],
         previous_broker_epoch,
         ..Default::default()

@@ -13,17 +13,17 @@ pub struct Controller {
 }
 
 impl Controller {
-    pub fn new(replicas: i32, min_insync_replicas: usize) -> Controller {
+    pub fn new(replicas: i32, witness: Option<i32>, min_insync_replicas: usize) -> Controller {
         let broker = |id| Broker { id, epoch: i64::from(id), fenced: false, shutting_down: false };
         let partition = PartitionState {
             leader: Some(0),
             leader_epoch: 0,
             partition_epoch: 0,
-            replicas: (0..replicas).map(broker).collect(),
+            replicas: (0..replicas).chain(witness).map(broker).collect(),
             isr: (0..replicas).collect(),
             elr: Vec::new(),
             incomplete_new_replicas: 0,
-            witness: None,
+            witness,
         };
         Controller { partition, min_insync_replicas, last_broker_epoch: i64::from(replicas) }
     }
@@ -54,7 +54,20 @@ impl Controller {
         self.elect_if_needed();
     }
 
-    fn set_isr(&mut self, isr: Vec<i32>) {
+    fn is_broker(&self, id: i32) -> bool {
+        self.partition.witness != Some(id)
+    }
+
+    pub fn leading_broker(&self) -> Option<usize> {
+        self.partition.leader.filter(|id| self.is_broker(*id)).map(|id| id as usize)
+    }
+
+    fn set_isr(&mut self, mut isr: Vec<i32>) {
+        let has_two_brokers = |isr: &[i32]| isr.iter().filter(|id| self.is_broker(**id)).count() > 1;
+        if self.partition.witness.is_some() && has_two_brokers(&isr) && !has_two_brokers(&self.partition.isr) {
+            isr.retain(|id| self.is_broker(*id));
+            self.partition.leader_epoch += 1;
+        }
         let removed = self.partition.isr.iter().filter(|member| !isr.contains(member));
         self.partition.elr.extend(removed);
         self.partition.elr.retain(|member| !isr.contains(member));
@@ -71,11 +84,11 @@ impl Controller {
 
     fn elect_if_needed(&mut self) {
         let PartitionState { leader, isr, .. } = &self.partition;
-        if leader.is_some_and(|leader| isr.contains(&leader)) {
+        if leader.is_some_and(|leader| isr.contains(&leader) && self.is_broker(leader)) {
             return;
         }
         let candidates = if isr.is_empty() { &self.partition.elr } else { isr };
-        let elected = candidates.iter().copied().find(|id| self.is_live(*id));
+        let elected = candidates.iter().copied().filter(|id| self.is_live(*id)).min_by_key(|id| !self.is_broker(*id));
         if elected != *leader {
             self.lead(elected);
         }
@@ -92,7 +105,7 @@ impl Controller {
 
     /// Moves the leadership to another in-sync replica. Returns whether the controller did it.
     pub fn elect(&mut self, id: i32) -> bool {
-        let valid = self.partition.isr.contains(&id) && self.partition.leader != Some(id);
+        let valid = self.partition.isr.contains(&id) && self.partition.leader != Some(id) && self.is_broker(id);
         if valid {
             self.lead(Some(id));
         }
@@ -106,20 +119,21 @@ impl Controller {
         if is_current && self.is_live(from.broker_id) {
             // No schedule loses records without telling the controller.
             assert_eq!(wish.reason, MoveReason::Unreachable, "a follower accuses a complete leader");
+            assert!(self.is_broker(from.broker_id), "the witness wants to replace an unreachable leader");
             if elr.contains(&from.broker_id) && isr.len() == 1 {
                 self.lead(Some(from.broker_id));
             }
         }
     }
 
-    /// Whether only an unclean election can end this state.
+    /// Whether only an unclean election or a leading witness can end this state.
     pub fn has_no_candidate(&self) -> bool {
-        self.partition.isr.is_empty() && self.partition.elr.is_empty()
+        self.partition.isr.iter().all(|id| !self.is_broker(*id)) && self.partition.elr.is_empty()
     }
 
     /// Elects a live replica that may lack committed records, if no other can lead. Returns whether the controller did it.
     pub fn elect_uncleanly(&mut self, id: i32) -> bool {
-        let valid = self.partition.leader.is_none() && self.is_live(id);
+        let valid = self.leading_broker().is_none() && self.is_live(id) && self.is_broker(id);
         if valid {
             self.partition.elr.clear();
             self.partition.isr.clear();
@@ -131,6 +145,7 @@ impl Controller {
     pub fn alter_partition(&mut self, request: &AlterPartition) -> Result<AlteredIsr, ErrorCode> {
         self.validate(request)?;
         self.set_isr(request.isr.iter().map(|member| member.broker_id).collect());
+        self.elect_if_needed();
         let PartitionState { leader_epoch, partition_epoch, isr, .. } = &self.partition;
         Ok(AlteredIsr { leader_epoch: *leader_epoch, partition_epoch: *partition_epoch, isr: isr.clone() })
     }

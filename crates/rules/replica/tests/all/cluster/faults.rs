@@ -15,6 +15,8 @@ pub enum Fault {
     IgnoredMinIsr,
     /// A fetch offset says what is in memory, although a power failure loses it.
     MemoryCountsAsDisk,
+    /// A witness reports its first offset as the log start offset.
+    FirstBatchAsLogStart,
 }
 
 /// Checks that a schedule fails. The seeds are always the same.

@@ -55,6 +55,21 @@ impl History {
         }
     }
 
+    /// Returns the records that clients have seen, and that no leader has deleted.
+    pub fn committed(&self) -> impl Iterator<Item = (i64, Record)> {
+        let readable = (0..).zip(&self.readable).filter_map(|(offset, record)| Some((offset, (*record)?)));
+        readable.chain(self.acknowledged.iter().copied()).filter(|record| !self.deleted.contains(record))
+    }
+
+    /// Whether a leader has acknowledged a record with a larger value.
+    pub fn has_acknowledged_after(&self, value: u32) -> bool {
+        self.acknowledged.iter().any(|(_, record)| record.value > value)
+    }
+
+    pub fn has_deleted(&self, offset: i64) -> bool {
+        self.deleted.last().is_some_and(|(last, _)| offset <= *last)
+    }
+
     /// A leader deletes the records below its high watermark.
     pub fn deletes(&mut self, log: &Log) {
         self.deleted.extend((0..log.high_watermark).filter_map(|offset| Some((offset, log.get(offset)?))));

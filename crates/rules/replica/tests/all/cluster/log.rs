@@ -1,6 +1,6 @@
 //! A log in memory with the leader epochs and the end on disk.
 
-use replica::{EpochEnd, LogOffsets};
+use replica::{EpochEnd, FirstBatch, LogOffsets};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Record {
@@ -11,8 +11,8 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
     start: i64,
-    /// The records from the log start offset.
-    records: Vec<Record>,
+    /// The records from the log start offset. The log of a witness begins with a gap.
+    records: Vec<Option<Record>>,
     flushed: i64,
     /// Leader epochs with their start offsets, ascending.
     epochs: Vec<(i32, i64)>,
@@ -35,25 +35,29 @@ impl Log {
         LogOffsets { start: self.start, end: self.end(), flushed: self.flushed, latest_epoch, first_batch: None }
     }
 
-    /// Returns the record at an offset. `None` if it is outside the log.
-    pub fn get(&self, offset: i64) -> Option<Record> {
-        self.records.get(usize::try_from(offset - self.start).ok()?).copied()
+    pub fn first_batch(&self) -> Option<FirstBatch> {
+        self.epochs.first().map(|&(epoch, offset)| FirstBatch { offset, epoch })
     }
 
-    /// Returns at most `max` records from an offset inside the log.
-    pub fn read(&self, offset: i64, max: usize) -> Vec<Record> {
-        self.records[(offset - self.start) as usize..].iter().take(max).copied().collect()
+    /// Returns the record at an offset. `None` if it is outside the log, or in a gap.
+    pub fn get(&self, offset: i64) -> Option<Record> {
+        self.records.get(usize::try_from(offset - self.start).ok()?).copied()?
+    }
+
+    /// Returns at most `max` records from offset `from` on, after a gap that begins at `fetch_offset`.
+    pub fn read(&self, fetch_offset: i64, from: i64, max: i64) -> Vec<Option<Record>> {
+        (fetch_offset..self.end().min(from + max)).map(|offset| self.get(offset).filter(|_| offset >= from)).collect()
     }
 
     /// Whether both logs end with the same records. They may start at different offsets.
     pub fn matches(&self, other: &Log) -> bool {
-        let same = |(own, other): (&Record, &Record)| own == other;
-        self.end() == other.end() && self.records.iter().rev().zip(other.records.iter().rev()).all(same)
+        self.end() == other.end()
+            && self.records.iter().rev().zip(other.records.iter().rev()).all(|(own, other)| own == other)
     }
 
-    pub fn append(&mut self, records: &[Record]) {
+    pub fn append(&mut self, records: &[Option<Record>]) {
         for record in records {
-            self.begin_epoch(record.epoch);
+            record.inspect(|record| self.begin_epoch(record.epoch));
             self.records.push(*record);
         }
     }

@@ -15,6 +15,17 @@ pub enum Message {
 }
 
 impl Message {
+    /// Whether a node has sent this message or receives it. A response does not name its sender.
+    pub fn concerns(&self, node: i32) -> bool {
+        match self {
+            Message::Fetch { leader, fetch } => [*leader, fetch.broker_id].contains(&node),
+            Message::AlterPartition(AlterPartition { from, .. }) | Message::MoveLeader(from, _) => {
+                from.broker_id == node
+            }
+            Message::Fetched { to, .. } | Message::IsrAltered { to, .. } => to.broker_id == node,
+        }
+    }
+
     /// Whether this is a fetch request of a process, or the response to it.
     pub fn is_fetch_of(&self, process: Receiver) -> bool {
         match self {
@@ -36,7 +47,7 @@ pub struct Receiver {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum FetchResponse {
-    Records { records: Vec<Record>, high_watermark: i64, log_start: i64 },
+    Records { records: Vec<Option<Record>>, high_watermark: i64, log_start: i64 },
     DivergingEpoch(EpochEnd),
     OutOfRange { log_start: i64, log_end: i64 },
     Error(ErrorCode),

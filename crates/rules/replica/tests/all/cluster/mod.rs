@@ -13,4 +13,5 @@ mod message;
 mod node;
 mod random_schedules;
 mod summary;
+mod witness;
 mod world;

@@ -1,7 +1,7 @@
 //! A broker with its log: the shell around a replica.
 
 use protocol::ErrorCode;
-use replica::{Effect, FetchAnswer, FetchPosition, FollowerFetch, Now, PartitionState, Replica, Settings};
+use replica::{Effect, FetchAnswer, FetchPosition, FollowerFetch, Now, PartitionState, Replica, Settings, Witnessed};
 
 use crate::cluster::faults::Fault;
 use crate::cluster::history::History;
@@ -32,6 +32,7 @@ struct Waiting {
 pub struct Process {
     pub broker_epoch: i64,
     pub replica: Replica,
+    settings: Settings,
     /// Metadata that the broker has not applied yet, in order.
     pub metadata: Vec<PartitionState>,
     /// Whether the broker has applied metadata since its start.
@@ -46,13 +47,14 @@ pub struct Process {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
     pub id: i32,
+    pub is_witness: bool,
     pub log: Log,
     pub process: Option<Process>,
 }
 
 impl Node {
-    pub fn new(id: i32) -> Node {
-        Node { id, log: Log::new(), process: None }
+    pub fn new(id: i32, is_witness: bool) -> Node {
+        Node { id, is_witness, log: Log::new(), process: None }
     }
 
     /// Whether the broker believes that it leads the partition.
@@ -70,6 +72,7 @@ impl Node {
         self.process = Some(Process {
             broker_epoch,
             replica: Replica::new(self.id, settings, self.log.high_watermark),
+            settings,
             metadata: vec![metadata],
             caught_up: false,
             waiting: Vec::new(),
@@ -81,6 +84,7 @@ impl Node {
 
     fn now(&self, outside: &Outside) -> Now {
         let mut log = self.log.offsets();
+        log.first_batch = self.log.first_batch().filter(|_| self.is_witness);
         if outside.fault == Some(Fault::MemoryCountsAsDisk) {
             log.flushed = log.end;
         }
@@ -88,7 +92,7 @@ impl Node {
     }
 
     /// Passes an input to the replica and executes its effects. `records` are those of a fetch response.
-    fn input(&mut self, outside: &mut Outside, records: &[Record], input: impl FnOnce(&mut Replica, Now)) {
+    fn input(&mut self, outside: &mut Outside, records: &[Option<Record>], input: impl FnOnce(&mut Replica, Now)) {
         let now = self.now(outside);
         let Some(process) = &mut self.process else { return };
         input(&mut process.replica, now);
@@ -98,7 +102,7 @@ impl Node {
         self.answer_producers(outside);
     }
 
-    fn execute(&mut self, outside: &mut Outside, records: &[Record], effect: Effect) {
+    fn execute(&mut self, outside: &mut Outside, records: &[Option<Record>], effect: Effect) {
         let Some(process) = &mut self.process else { return };
         let sender = Receiver { broker_id: self.id, broker_epoch: process.broker_epoch };
         match effect {
@@ -154,11 +158,11 @@ impl Node {
 
     pub fn produce(&mut self, value: u32) {
         let Some(process) = &mut self.process else { return };
-        if process.replica.check_produce().is_ok() {
+        if process.replica.check_produce().is_ok() && !self.is_witness {
             let record = Record { epoch: self.log.leader_epoch, value };
             process.replica.commit_awaited(self.log.end() + 1);
             process.waiting.push(Waiting { leader_epoch: record.epoch, offset: self.log.end(), record });
-            self.log.append(&[record]);
+            self.log.append(&[Some(record)]);
         }
     }
 
@@ -198,16 +202,40 @@ impl Node {
         let Some(process) = &mut self.process else { return };
         let Some(partition) = process.metadata.drain(..=at).next_back() else { return };
         process.caught_up = true;
+        if self.is_witness && !self.prepare_witness(&partition) {
+            return;
+        }
         let leads = partition.leader == Some(self.id) && partition.leader_epoch > self.log.leader_epoch;
         self.log.leader_epoch = partition.leader_epoch;
         if leads {
             self.log.begin_epoch(partition.leader_epoch);
+        }
+        if leads && !self.is_witness {
             outside.history.leads(self.id, &self.log, outside.newest_leader_epoch);
         }
         self.input(outside, &[], |replica, now| replica.role_changed(now, &partition));
         for broker in partition.replicas {
             self.input(outside, &[], |replica, now| replica.broker_changed(now, broker));
         }
+    }
+
+    /// Discards the log and ends the role of a witness, if the rules say so. Returns whether it replicates the partition.
+    fn prepare_witness(&mut self, partition: &PartitionState) -> bool {
+        let Some(process) = &mut self.process else { return false };
+        let witnessed = Witnessed {
+            is_electable: partition.isr.contains(&self.id) || partition.elr.contains(&self.id),
+            brokers_in_sync: partition.isr.iter().filter(|id| **id != self.id).count(),
+            min_isr: process.settings.min_insync_replicas,
+            has_begun: self.log.leader_epoch == partition.leader_epoch,
+        };
+        if !witnessed.keeps_log() {
+            self.log = Log::new();
+        }
+        if !witnessed.keeps_log() || !witnessed.replicates() {
+            process.replica = Replica::new(self.id, process.settings, self.log.high_watermark);
+            process.truncation = None;
+        }
+        witnessed.replicates()
     }
 
     /// Answers the fetch request of a follower.
@@ -217,12 +245,18 @@ impl Node {
         }
         let offset = fetch.position.offset;
         let epoch_end = fetch.position.last_fetched_epoch.and_then(|epoch| self.log.end_offset_for(epoch));
-        let mut result = None;
-        self.input(outside, &[], |replica, now| result = Some(replica.follower_fetched(now, &fetch, epoch_end)));
-        let log = self.log.offsets();
+        let (mut result, mut from) = (None, offset);
+        self.input(outside, &[], |replica, now| match replica.witness_start(now, &fetch) {
+            Some(start) => (result, from) = (Some(Ok(None)), start),
+            None => result = Some(replica.follower_fetched(now, &fetch, epoch_end)),
+        });
+        let mut log = self.now(outside).log;
+        if outside.fault == Some(Fault::FirstBatchAsLogStart) {
+            log.start = log.first_batch.map_or(log.start, |first| first.offset);
+        }
         Some(match result? {
             Ok(None) => FetchResponse::Records {
-                records: self.log.read(offset, 3),
+                records: self.log.read(offset, from, 3),
                 high_watermark: self.log.high_watermark,
                 log_start: log.start,
             },
@@ -273,7 +307,7 @@ impl Node {
 
     /// Deletes the records below the high watermark, if this broker leads.
     pub fn delete_records(&mut self, history: &mut History) {
-        if self.leads() {
+        if self.leads() && !self.is_witness {
             history.deletes(&self.log);
             self.log.raise_start(self.log.high_watermark);
         }

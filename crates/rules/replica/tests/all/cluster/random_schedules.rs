@@ -91,9 +91,35 @@ pub fn run(seed: u64, fault: Option<Fault>, print: bool) {
     let min_insync_replicas = 1 + below(random, replicas as usize - 1);
     let mix = Mix::new(random);
     let mut world = World::new(replicas, min_insync_replicas, fault);
-    for _ in 0..EVENTS {
-        let mut event = event(random, &world, &mix);
-        if mix.unclean_elections && world.controller.partition.leader.is_none() && chance(random, 10) {
+    disturb(random, &mut world, &mix, EVENTS, print);
+    world.heal();
+}
+
+/// The witness needs many steps to join or to hand over, so periods without one node alternate with random events.
+pub fn run_with_witness(seed: u64, fault: Option<Fault>, print: bool) {
+    let random = &SeededRandom::new(seed);
+    let (mix, mut world) = (Mix::new(random), World::with_witness(fault));
+    for _ in 0..6 {
+        let (absent, seconds) = (below(random, 4), below(random, 12));
+        if absent < world.nodes.len() && chance(random, 70) {
+            world.apply(Event::Fence(absent));
+        }
+        world.produce_without(&[absent], seconds);
+        if print {
+            println!("{seconds} s without node {absent}\n{world}");
+        }
+        disturb(random, &mut world, &mix, below(random, 25), print);
+    }
+    if world.disks_lost == 0 && !world.history.lost_records() {
+        world.commit_without(below(random, 3));
+    }
+    world.heal();
+}
+
+fn disturb(random: &SeededRandom, world: &mut World, mix: &Mix, events: usize, print: bool) {
+    for _ in 0..events {
+        let mut event = event(random, world, mix);
+        if mix.unclean_elections && world.controller.leading_broker().is_none() && chance(random, 10) {
             event = Event::ElectUncleanly(below(random, world.nodes.len()));
         }
         if print {
@@ -104,7 +130,6 @@ pub fn run(seed: u64, fault: Option<Fault>, print: bool) {
             println!("{world}");
         }
     }
-    world.heal();
 }
 
 fn variable(name: &str, default: u64) -> u64 {
@@ -113,8 +138,18 @@ fn variable(name: &str, default: u64) -> u64 {
 
 #[test]
 fn acknowledged_records_survive_random_schedules() {
+    run_seeds(run, 1);
+}
+
+#[test]
+fn two_brokers_and_a_witness_keep_their_invariants_in_random_schedules() {
+    run_seeds(run_with_witness, 20);
+}
+
+/// A schedule of `run` counts as `cost` schedules.
+fn run_seeds(run: fn(u64, Option<Fault>, bool), cost: u64) {
     let (first, schedules) = (variable("SEED", 1), variable("REPLICA_SCHEDULES", 10_000));
-    for seed in first..first + schedules {
+    for seed in first..first + schedules.div_ceil(cost) {
         if catch_unwind(|| run(seed, None, false)).is_err() {
             println!("SEED={seed} REPLICA_SCHEDULES=1 fails:");
             run(seed, None, true);

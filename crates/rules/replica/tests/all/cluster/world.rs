@@ -41,25 +41,33 @@ pub struct World {
     pub history: History,
     settings: Settings,
     /// Whether the last process of a broker lost its disk.
-    disk_lost: Vec<bool>,
-    values: u32,
+    pub disk_lost: Vec<bool>,
+    /// The number of all disks that were lost.
+    pub disks_lost: usize,
+    /// The value of the newest record.
+    pub values: u32,
     fault: Option<Fault>,
 }
 
 impl World {
     pub fn new(replicas: i32, min_insync_replicas: usize, fault: Option<Fault>) -> World {
-        let controller = Controller::new(replicas, min_insync_replicas);
+        World::with(replicas, None, min_insync_replicas, fault)
+    }
+
+    pub fn with(replicas: i32, witness: Option<i32>, min_insync_replicas: usize, fault: Option<Fault>) -> World {
+        let controller = Controller::new(replicas, witness, min_insync_replicas);
         let min_insync_replicas = if fault == Some(Fault::IgnoredMinIsr) { 1 } else { min_insync_replicas };
         // The high watermark also waits for followers that caught up within the lag time. This would hide the fault in most schedules.
         let replica_lag_time_max_ms = if fault == Some(Fault::ProposalNotCounted) { -1 } else { LAG_TIME_MAX_MS };
         let settings = Settings { min_insync_replicas, replica_lag_time_max_ms, slow_ms: 500 };
-        let mut nodes: Vec<Node> = (0..replicas).map(Node::new).collect();
+        let mut nodes: Vec<Node> = (0..replicas).chain(witness).map(|id| Node::new(id, witness == Some(id))).collect();
         for node in &mut nodes {
             node.start(i64::from(node.id), settings, controller.partition.clone());
         }
         World {
             now_ms: 0,
             disk_lost: vec![false; nodes.len()],
+            disks_lost: 0,
             nodes,
             controller,
             messages: Vec::new(),
@@ -121,6 +129,7 @@ impl World {
             Event::TimeOut(broker) => self.at(broker, Node::time_out),
             Event::Crash { broker, disk_lost, forget_high_watermark } => {
                 self.disk_lost[broker] |= disk_lost;
+                self.disks_lost += usize::from(disk_lost);
                 self.nodes[broker].crash(disk_lost, forget_high_watermark);
             }
             Event::Start(broker) => self.start(broker),
@@ -132,6 +141,9 @@ impl World {
             Event::ElectUncleanly(broker) => self.elect_uncleanly(broker),
             Event::DeleteRecords(broker) => self.nodes[broker].delete_records(&mut self.history),
             Event::Wait { ms } => self.now_ms += ms,
+        }
+        if self.controller.partition.witness.is_some() {
+            self.check_copies();
         }
     }
 
@@ -224,7 +236,7 @@ impl World {
     /// Ends all faults. Then all brokers must get the same log, a full ISR and a high watermark at the log end, and accept new records.
     pub fn heal(&mut self) {
         self.recover();
-        self.nodes.iter().for_each(|node| self.history.check_contents(&node.log));
+        self.brokers().for_each(|node| self.history.check_contents(&node.log));
         let leader = self.controller.partition.leader.expect("a recovered partition has a leader");
         self.apply(Event::Produce(leader as usize));
         self.recover();
@@ -236,7 +248,10 @@ impl World {
             if round % 10 == 0 {
                 self.reconnect();
             }
-            self.heal_step();
+            self.heal_step(&[]);
+            if self.needs_unclean_election(round) {
+                self.apply(Event::ElectUncleanly(0));
+            }
             if self.has_recovered() {
                 break;
             }
@@ -244,13 +259,21 @@ impl World {
     }
 
     /// All requests on their way are lost, and the brokers send them again.
-    fn reconnect(&mut self) {
+    pub fn reconnect(&mut self) {
         self.messages.clear();
         (0..self.nodes.len()).for_each(|broker| self.apply(Event::TimeOut(broker)));
     }
 
-    fn heal_step(&mut self) {
-        for broker in 0..self.nodes.len() {
+    /// A cluster with a witness must survive one lost disk. After more, the witness still gets time to pass its records on.
+    fn needs_unclean_election(&self, round: usize) -> bool {
+        let is_beyond_witness =
+            || (self.disks_lost > 1 || self.history.lost_records() || self.has_missed_deletion()) && round > 20;
+        self.controller.has_no_candidate() && (self.controller.partition.witness.is_none() || is_beyond_witness())
+    }
+
+    /// Lets all nodes work for a second, except the absent ones. Their messages stay in the network.
+    pub fn heal_step(&mut self, absent: &[usize]) {
+        for broker in (0..self.nodes.len()).filter(|broker| !absent.contains(broker)) {
             let pending = self.nodes[broker].process.as_ref().map_or(0, |process| process.metadata.len());
             self.apply(Event::Start(broker));
             self.apply(Event::ApplyMetadata { broker, at: pending.saturating_sub(1) });
@@ -258,10 +281,8 @@ impl World {
             self.apply(Event::Flush(broker));
             self.apply(Event::Tick(broker));
         }
-        if self.controller.partition.leader.is_none() && self.controller.has_no_candidate() {
-            self.apply(Event::ElectUncleanly(0));
-        }
-        for message in std::mem::take(&mut self.messages) {
+        let arrives = |message: &mut Message| absent.iter().all(|node| !message.concerns(*node as i32));
+        for message in Vec::from_iter(self.messages.extract_if(.., arrives)) {
             self.deliver(message);
         }
         self.apply(Event::Wait { ms: 1_000 });
@@ -270,6 +291,11 @@ impl World {
     fn has_recovered(&self) -> bool {
         let log = &self.nodes[0].log;
         let same_log = |node: &Node| node.log.matches(log) && node.log.high_watermark == log.end();
-        self.controller.partition.isr.len() == self.nodes.len() && self.nodes.iter().all(same_log)
+        let is_in_sync = |node: &Node| self.controller.partition.isr.contains(&node.id) && same_log(node);
+        self.nodes.iter().all(|node| if node.is_witness { node.log.end() == 0 } else { is_in_sync(node) })
+    }
+
+    fn brokers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|node| !node.is_witness)
     }
 }

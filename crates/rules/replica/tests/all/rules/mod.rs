@@ -5,6 +5,7 @@ mod hostile;
 mod new_copies;
 mod reassignments;
 mod reports;
+mod witness;
 
 use protocol::ErrorCode;
 use replica::{
@@ -139,6 +140,17 @@ fn a_follower_joins_the_isr_when_it_has_the_records_of_earlier_leaders() {
     assert_eq!(effects(&mut leader), []);
     assert_eq!(fetched(&mut leader, now(2, 10), fetch(3, 10)), Ok(None));
     assert_eq!(proposal(&mut leader).1, [1, 2, 3]);
+}
+
+#[test]
+fn a_repeated_proposal_does_not_bring_a_new_process_of_the_follower_into_the_isr() {
+    let mut leader = leader(&[1, 2]);
+    fetched(&mut leader, now(1, 10), fetch(3, 10)).expect("valid");
+    let (request, _) = proposal(&mut leader);
+    leader.broker_changed(now(2, 10), Broker { epoch: 200, ..broker(3) });
+    leader.isr_answered(now(3, 10), request, Err(ErrorCode::RequestTimedOut));
+    let [Effect::AlterPartition { isr, .. }] = &effects(&mut leader)[..] else { panic!("the leader asks again") };
+    assert_eq!((isr[2].broker_id, isr[2].broker_epoch), (3, 103));
 }
 
 #[test]
@@ -428,7 +440,11 @@ fn an_empty_follower_that_may_have_missed_an_unclean_election_starts_where_its_l
     ] {
         let (mut follower, now) = empty_follower(&partition(&[1]));
         let first = position(&effects(&mut follower));
-        assert_eq!(first.offset, 0);
+        // Even a leader with an empty log does not propose the follower after this fetch.
+        let mut leader = Replica::new(1, SETTINGS, 0);
+        leader.role_changed(self::now(0, 0), &partition(&[1]));
+        let asked = fetched(&mut leader, self::now(1, 0), FollowerFetch { position: first, ..fetch(2, 0) });
+        assert_eq!((asked, effects(&mut leader)), (Err(ErrorCode::OffsetOutOfRange), vec![]));
         follower.fetch_answered(now, &first, answer);
         assert_eq!(effects(&mut follower), [Effect::StartAgainAt { offset, leader_epoch: 5 }]);
         follower

@@ -4,7 +4,7 @@ use replica::Gap;
 
 use super::*;
 
-fn epoch_ends_at(end_offset: i64) -> FetchAnswer {
+pub fn epoch_ends_at(end_offset: i64) -> FetchAnswer {
     let local = Some(EpochEnd { epoch: 5, end_offset: 10 });
     FetchAnswer::DivergingEpoch { leader: EpochEnd { epoch: 5, end_offset }, local }
 }
@@ -14,7 +14,7 @@ fn next_epoch(isr: &[i32], elr: &[i32]) -> PartitionState {
 }
 
 /// Returns a follower that wanted a new copy before this metadata arrived, and its last fetch.
-fn wishing(next: &PartitionState) -> (Replica, FetchPosition) {
+pub fn wishing(next: &PartitionState) -> (Replica, FetchPosition) {
     let mut follower = follower();
     follower.start_anew(now(0, 10), Some(1));
     assert!(follower.wants_to_withdraw());
