@@ -71,7 +71,7 @@ pub(crate) fn machine_settings(
     })
 }
 
-fn configured_voters(settings: &QuorumSettings, listener_name: &str) -> VoterSet {
+pub(crate) fn configured_voters(settings: &QuorumSettings, listener_name: &str) -> VoterSet {
     let describe = |config::Voter { id, host, port }| {
         voter(&voter_record(id, Uuid::ZERO, &[Endpoint { name: listener_name.to_owned(), host, port }]))
     };

@@ -231,7 +231,7 @@ impl<'a> TopicRules<'a> {
     }
 
     pub(crate) fn min_insync_replicas(&self) -> usize {
-        let read = || in_sync_min(self.setting(topic::MIN_INSYNC_REPLICAS, broker::MIN_INSYNC_REPLICAS));
+        let read = || in_sync_min(self.image, self.setting(topic::MIN_INSYNC_REPLICAS, broker::MIN_INSYNC_REPLICAS));
         *self.min_insync_replicas.get_or_init(read)
     }
 
@@ -264,7 +264,8 @@ fn default_setting<'a, T>(
     dynamic.or_else(|| config.values().file.text(key))
 }
 
-fn in_sync_min(setting: Option<i32>) -> usize {
+fn in_sync_min(image: &Image, setting: Option<i32>) -> usize {
+    let setting = setting.filter(|_| !image.features.is_taken_over());
     setting.and_then(|count| usize::try_from(count).ok()).unwrap_or(1).max(1)
 }
 
@@ -272,7 +273,7 @@ fn in_sync_min(setting: Option<i32>) -> usize {
 pub(crate) fn initial_min_insync_replicas(context: &Context<'_>, overrides: &config::Overrides) -> usize {
     let of_topic = overrides.get(topic::MIN_INSYNC_REPLICAS.name).map(String::as_str);
     let text = of_topic.or_else(|| default_setting(context.image, context.config, broker::MIN_INSYNC_REPLICAS));
-    in_sync_min(text.and_then(i32::from_text))
+    in_sync_min(context.image, text.and_then(i32::from_text))
 }
 
 /// A new partition with too few in-sync replicas commits nothing, so its other replicas are eligible. Apache Kafka starts with an empty

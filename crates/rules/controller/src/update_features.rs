@@ -125,6 +125,9 @@ fn decide(
     if update.level < 0 {
         return Err(update.refused("A feature version cannot be less than 0."));
     }
+    if update.feature.starts_with("yeoul.") {
+        return Err(update.refused("Only the controller changes this feature."));
+    }
     check_support(context, update)?;
     // In a dynamic quorum, the settings can name voters that have left.
     if kraft_version == 0 {

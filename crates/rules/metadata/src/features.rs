@@ -3,7 +3,7 @@
 use protocol::messages::{FeatureLevelRecord, MetadataRecord};
 use rpds::RedBlackTreeMapSync;
 
-use crate::KRAFT_VERSION;
+use crate::{KRAFT_VERSION, TAKEOVER_VERSION};
 
 /// The feature that determines which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";
@@ -156,6 +156,11 @@ impl Features {
     /// Whether eligible leader replicas are enabled.
     pub fn elr_enabled(&self) -> bool {
         self.level(ELIGIBLE_LEADER_REPLICAS) >= 1
+    }
+
+    /// Whether one of two machines has taken over, and the other has not returned yet. Each `min.insync.replicas` then counts as 1.
+    pub fn is_taken_over(&self) -> bool {
+        self.level(TAKEOVER_VERSION) >= 1
     }
 
     /// Returns all enabled features and their levels, ordered by name.

@@ -151,6 +151,13 @@ impl Replica {
         self.leader_changed(now, false);
     }
 
+    /// Applies metadata and settings that belong together. Neither the old nor the new ISR commits records with the other's lower minimum.
+    pub fn assign(&mut self, now: Now, partition: &PartitionState, settings: Settings) {
+        self.settings.min_insync_replicas = self.settings.min_insync_replicas.max(settings.min_insync_replicas);
+        self.role_changed(now, partition);
+        self.configure(now, settings);
+    }
+
     /// Notes that the disk has more records of the log.
     pub fn log_flushed(&mut self, now: Now) {
         match &mut self.role {

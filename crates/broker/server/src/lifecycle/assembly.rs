@@ -14,6 +14,7 @@ use storage::DestageMode;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
 
+use super::takeover::Takeover;
 use super::{Server, ServerOptions, log_dirs};
 use crate::Broker;
 use crate::api::{self, ApiState};
@@ -66,7 +67,13 @@ impl Assembly<'_> {
         let (sender, updates) = threads::channel();
         let queue = Arc::new(Queue::new(sender));
         self.directories.opened().for_each(|opened| queue.watch(&opened.dir));
-        let quorum = self.join_quorum(Arc::clone(&queue)).await?;
+        let joined = self.join_quorum(Arc::clone(&queue)).await;
+        if joined.is_err() {
+            // The program that wrote the metadata can then use the directories again.
+            let directories = Arc::clone(&self.directories);
+            let _ = quorum::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
+        }
+        let quorum = joined?;
         let (publish, published) = watch::channel(Arc::default());
         let (stopping, stopped) = watch::channel(false);
         let listeners = self.listeners;
@@ -90,12 +97,12 @@ impl Assembly<'_> {
     }
 
     async fn join_quorum(&self, queue: Arc<Queue>) -> Result<Arc<Quorum>, StartError> {
+        Takeover(self).run().await?;
         let (metadata, config) = (self.directories.metadata(), self.config.clone());
         let allows_missing_voters = self.options.allows_missing_voters;
         let settings = QuorumSettings { allows_missing_voters, ..QuorumSettings::of(&config, metadata.id) };
-        let endpoint = |Listener { name, host, port, .. }| Endpoint { name, host, port };
         let network = QuorumNetwork {
-            endpoints: self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect(),
+            endpoints: self.endpoints(),
             ..QuorumNetwork::of(
                 &config,
                 self.cluster_id.clone(),
@@ -104,14 +111,13 @@ impl Assembly<'_> {
             )
         };
         let first_records = move |formatted| controller::bootstrap(formatted, &config);
-        let joined =
-            Quorum::join(self.host.clone(), Arc::clone(&metadata.dir), settings, network, first_records, queue).await;
-        if joined.is_err() {
-            // The program that wrote the metadata can then use the directories again.
-            let directories = Arc::clone(&self.directories);
-            let _ = quorum::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
-        }
-        Ok(joined?)
+        Ok(Quorum::join(self.host.clone(), Arc::clone(&metadata.dir), settings, network, first_records, queue).await?)
+    }
+
+    /// The advertised controller listeners.
+    pub(super) fn endpoints(&self) -> Vec<Endpoint> {
+        let endpoint = |Listener { name, host, port, .. }| Endpoint { name, host, port };
+        self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect()
     }
 
     fn into_broker(

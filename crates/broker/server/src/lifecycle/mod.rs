@@ -6,6 +6,7 @@
 //! | `assembly`, `log_dirs` | create the parts of the broker, and open and close its log directories |
 //! | `publisher` | applies committed metadata to settings, logs and coordinators |
 //! | `replacement` | lets a new node take the place of a dead one |
+//! | `takeover` | lets one of two voters continue alone |
 
 pub(crate) mod publisher;
 pub(crate) mod replacement;
@@ -14,6 +15,7 @@ mod assembly;
 mod log_dirs;
 mod start;
 mod stop;
+mod takeover;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,6 +52,8 @@ pub struct ServerOptions {
     pub on_wait: Option<fn(&str)>,
     /// If set, the node takes the place of a dead node with the same node id, and formats its new log directories itself.
     pub replacement: Option<Replacement>,
+    /// Whether this node continues without the other of two voters. It has no further effect until a start without it.
+    pub takes_over: bool,
     /// Whether a majority of the controllers can start a new cluster. Otherwise the first election needs all of them.
     pub allows_missing_voters: bool,
     /// With a console, the node notes changes for it, and the HTTP listener has a default address.
@@ -96,7 +100,7 @@ impl Server {
         let (config, address) = (self.broker.node.config(), self.http_address()?);
         let mode = LoginMode::of(&config, address.ip().to_canonical().is_loopback()).ok()?;
         let is_shown = config.monitoring.has_console && !matches!(mode, LoginMode::Unavailable(_));
-        let advertised = self.advertised.first().filter(|_| is_shown)?;
+        let advertised = self.advertised.first().filter(|_| is_shown && !config.node.roles.witness)?;
         let host = if address.ip().is_unspecified() { advertised.host.clone() } else { address.ip().to_string() };
         Some(http::url(&config, &host, address.port()))
     }

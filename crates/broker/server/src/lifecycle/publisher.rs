@@ -31,7 +31,7 @@ use crate::log_dirs::log_settings;
 use crate::membership::assignments::Event;
 use crate::membership::{Incarnation, stored_epoch};
 use crate::node::internal_topics::METADATA;
-use crate::node::overrides_in;
+use crate::node::{overrides_in, topic_settings};
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
 use crate::partitions::{Partition, ServedPartitions, in_sync_min};
 use crate::security::quotas::Quotas;
@@ -335,8 +335,7 @@ impl Publisher {
         numbers: &BTreeSet<i32>,
         may_be_new: bool,
     ) {
-        let overrides = overrides_in(committed, &ConfigResource::topic(&*topic.name));
-        let settings = TopicConfig::resolve(&self.config.load(), &overrides);
+        let settings = topic_settings(committed, &self.config.load(), &topic.name);
         if let Some(coordinators) = self.coordinators_of(&topic.name) {
             coordinators.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
         }
@@ -625,6 +624,9 @@ fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -
     if leads {
         dir.adopt_log(&log, id)?;
         tracing::warn!(%partition, "the log had no topic id, and no other replica leads. The broker assumes that it belongs to the current topic");
+    } else if log.log_end_offset() == 0 {
+        // A power failure can take the topic id of a new log, and a witness creates logs in each absence.
+        dir.adopt_log(&log, id)?;
     } else {
         dir.rename_strays(std::slice::from_ref(&partition))?;
         tracing::warn!(%partition, "the log had no topic id, so the broker has set it aside and copies the leader's log");

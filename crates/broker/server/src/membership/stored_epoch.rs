@@ -7,7 +7,7 @@ use super::Incarnation;
 use crate::log_dirs::directories::{ConfiguredDirectory, Directories};
 
 /// Returns the epoch of the previous process, or -1 if a log directory is new, is offline or may have lost records.
-pub(super) fn previous(directories: &Directories) -> i64 {
+pub(crate) fn previous(directories: &Directories) -> i64 {
     let of = |directory: &ConfiguredDirectory| directory.online().map_or(-1, |opened| opened.dir.broker_epoch());
     directories.all().iter().map(of).reduce(|a, b| if a == b { a } else { -1 }).unwrap_or(-1)
 }

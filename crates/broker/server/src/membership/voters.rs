@@ -11,6 +11,7 @@ use quorum::{Address, OtherVoters, VoterStatus};
 use storage::LogDir;
 use tokio::time::{sleep, timeout};
 
+use crate::meters::LogLimiter;
 use crate::node::Node;
 use crate::node::outgoing::Route;
 
@@ -27,6 +28,10 @@ const OBSERVER_WARNING_INTERVAL: Duration = Duration::from_secs(600);
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
 const LOST_QUORUM_HINT: &str = ". A controller that has lost its metadata log does not vote. If half or more of them have lost it for good, \
      see `yeoul storage recover-quorum --help`";
+const TAKEOVER_HINT: &str = "start the other node. If that is impossible, switch its machine off, and restart this node with \
+     `yeoul server FILE --take-over`. Never do that on both machines: see docs/take-over.md";
+/// The interval at which one of two voters checks the other, unless it is the active controller.
+const ALONE_INTERVAL: Duration = Duration::from_secs(4);
 /// The endpoint type of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
 
@@ -39,6 +44,13 @@ pub(super) async fn has_ended(node: &Node, address: &Address) -> bool {
     let options = probe_options(node);
     let is_plaintext = options.security.is_plaintext();
     Connection::open(&address.to_string(), options).await.is_err_and(|error| shows_end(&error, is_plaintext))
+}
+
+/// Whether a process may serve a controller's address. A paused or starting process accepts connections, but does not respond.
+pub(crate) async fn may_run(address: &Address, options: ClientOptions) -> bool {
+    let (address, is_plaintext) = (address.to_string(), options.security.is_plaintext());
+    let accepts = matches!(timeout(options.connect_timeout, options.sockets.connect(&address)).await, Ok(Ok(_)));
+    accepts && !Connection::open(&address, options).await.is_err_and(|error| shows_end(&error, is_plaintext))
 }
 
 /// Silence is no evidence. A proxy without a process behind it accepts the connection and then closes it. A running node does the same
@@ -95,7 +107,7 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
                     "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses"
                 }
                 _ => {
-                    "add it with `yeoul metadata-quorum add-controller`, and pass its settings file as --command-config. If it replaces a failed controller, restart it with --replace"
+                    "add it with `yeoul metadata-quorum add-controller`, and pass its settings file as --command-config. If it replaces a failed controller or returns after a takeover, restart it with --replace"
                 }
             };
             tracing::warn!(
@@ -103,6 +115,23 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
                 "this controller is only an observer: it does not vote, and cannot take over from a failed controller"
             );
             pause = OBSERVER_WARNING_INTERVAL;
+        }
+    }
+}
+
+/// Names the takeover while the other of exactly two voters does not respond.
+pub(crate) async fn warn_while_alone(node: Arc<Node>) {
+    let (mut leadership, warnings) = (node.quorum.leadership(), LogLimiter::each_minute());
+    while leadership.wait_for(|leadership| !leadership.is_active).await.is_ok() {
+        sleep(ALONE_INTERVAL).await;
+        let voters = node.quorum.other_voters().await.unwrap_or_default();
+        if let [other @ (_, address)] = &voters.nodes[..]
+            && node.quorum.voter_status().get() == VoterStatus::Voter
+            && !voters.are_all_needed
+            && cluster_at(address, probe_options(&node)).await.is_none()
+            && warnings.admit(node.host.clock.monotonic()).is_some()
+        {
+            tracing::warn!(hint = TAKEOVER_HINT, "a quorum of two voters needs both, but {}", describe(other, None));
         }
     }
 }

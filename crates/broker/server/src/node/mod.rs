@@ -192,6 +192,15 @@ impl Node {
     }
 }
 
+/// Returns the settings that are in effect for a topic. After a takeover, `min.insync.replicas` counts as 1.
+pub(crate) fn topic_settings(committed: &CommittedImage, config: &BrokerConfig, topic: &str) -> config::TopicConfig {
+    let mut settings = config::TopicConfig::resolve(config, &overrides_in(committed, &ConfigResource::topic(topic)));
+    if committed.image.features.is_taken_over() {
+        settings.min_insync_replicas = 1;
+    }
+    settings
+}
+
 /// Returns the dynamic configuration of a resource in a metadata image.
 pub(crate) fn overrides_in(committed: &CommittedImage, resource: &ConfigResource) -> Overrides {
     let of = committed.image.configs.of(resource);

@@ -23,10 +23,12 @@ const EXAMPLES: &str = "\
 const STEPS: &str = "\
 Use this command only if the lost controllers cannot return. It loses all metadata changes that this node lacks.
   1. Stop all nodes.
-  2. Run this command without --execute on each node that has kept its disk, also on brokers.
+  2. Run this command without --execute on each node that has kept its disk, also on brokers and the witness.
   3. Add --execute on the node with the highest last epoch. Among equal epochs, choose the highest end offset.
   4. Start that node, and the other nodes that have kept their disks. Then start the rest with `yeoul server --replace`.
-     Each other controller needs --replace once, to become a voter again.";
+     Each other controller needs --replace once, to become a voter again.
+A witness has only the newest records of a partition, so a broker must have kept its disk too.
+With exactly two voters, use `yeoul server --take-over` instead.";
 
 const NO_CONTROLLER: &str = "this node is only a broker, so it cannot vote. Add `controller` to its process.roles, and a controller \
      listener to its listeners. On all nodes, replace controller.quorum.voters by a controller.quorum.bootstrap.servers that names \

@@ -195,8 +195,7 @@ impl LocalReplica {
         state.throttles_followers = role.throttles_followers;
         state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
         let now = self.now(&state);
-        state.rules.role_changed(now, &role.partition);
-        state.rules.configure(now, role.settings);
+        state.rules.assign(now, &role.partition, role.settings);
         if is_new_epoch {
             self.log().raise_high_watermark(state.rules.high_watermark());
         }

@@ -3,6 +3,7 @@
 mod lost_metadata;
 mod replicas;
 mod share_groups;
+mod takeover;
 mod transactions;
 
 use std::net::IpAddr;

@@ -6,5 +6,6 @@ mod lifecycle;
 mod scenarios;
 mod schedules;
 mod shell;
+mod takeover;
 mod witness;
 mod work;

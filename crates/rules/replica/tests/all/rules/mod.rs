@@ -118,6 +118,14 @@ fn the_high_watermark_stays_while_the_isr_is_smaller_than_min_insync_replicas() 
 }
 
 #[test]
+fn a_leader_that_learns_of_a_higher_minimum_and_a_smaller_isr_at_once_commits_nothing_alone() {
+    let mut replica = leader(&[1, 2]);
+    replica.configure(now(0, 10), Settings { min_insync_replicas: 1, ..SETTINGS });
+    replica.assign(now(1, 10), &PartitionState { partition_epoch: 9, elr: vec![2], ..partition(&[1]) }, SETTINGS);
+    assert_eq!(replica.high_watermark(), 4);
+}
+
+#[test]
 fn a_single_replica_needs_no_other_whatever_min_insync_replicas_says() {
     let mut replica = Replica::new(1, SETTINGS, 4);
     replica.role_changed(now(0, 10), &PartitionState { replicas: vec![broker(1)], ..partition(&[1]) });
