@@ -436,3 +436,55 @@ tests:
             exp_annotations:
               summary: "a:9095 is a controller, but no voter"
               description: "It cannot take over from a failed controller. `yeoul status` says how to add it."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_witness_state{job="shop",instance="a:9095",state="away"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulWitnessAway, eval_time: 14m}
+      - alertname: YeoulWitnessAway
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "The witness of shop is away"
+              description: "Without it, the absence of one broker stops writes with acks=all. Start the witness, or read its log."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_witness_room_bytes{job="shop",instance="a:9095"}', values: 9x9 0x50}
+    alert_rule_test:
+      - {alertname: YeoulWitnessFull, eval_time: 10m}
+      - alertname: YeoulWitnessFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: shop}
+            exp_annotations:
+              summary: "The witness of shop is full"
+              description: "Writes with acks=all fail while a broker is away. Start that broker, or give the witness more disk space."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_witness_lasts_seconds{job="shop",instance="a:9095"}', values: 9000x9 3000x50}
+    alert_rule_test:
+      - {alertname: YeoulWitnessFills, eval_time: 14m}
+      - alertname: YeoulWitnessFills
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "The disk of the witness of shop lasts less than an hour"
+              description: "A longer absence of a broker stops writes with acks=all. Give the witness more disk space."
+
+  - interval: 1m
+    input_series:
+      - {series: 'yeoul_taken_over{job="shop",instance="a:9095"}', values: 0x9 1x50}
+    alert_rule_test:
+      - {alertname: YeoulTakenOver, eval_time: 14m}
+      - alertname: YeoulTakenOver
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: shop}
+            exp_annotations:
+              summary: "One machine has taken over shop"
+              description: "New records have a single copy. Start the other machine with `yeoul server FILE --replace`."

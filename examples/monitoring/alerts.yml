@@ -51,6 +51,38 @@ groups:
           summary: "{{ $value }} brokers of {{ $labels.job }} are fenced"
           description: "They are down, or cannot reach the active controller. Start them, or unregister brokers that will not return."
 
+      - alert: YeoulWitnessAway
+        expr: max by (job) (yeoul_witness_state{state="away"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The witness of {{ $labels.job }} is away"
+          description: "Without it, the absence of one broker stops writes with acks=all. Start the witness, or read its log."
+
+      - alert: YeoulWitnessFull
+        expr: min by (job) (yeoul_witness_room_bytes) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The witness of {{ $labels.job }} is full"
+          description: "Writes with acks=all fail while a broker is away. Start that broker, or give the witness more disk space."
+
+      - alert: YeoulWitnessFills
+        expr: min by (job) (yeoul_witness_lasts_seconds) < 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of the witness of {{ $labels.job }} lasts less than an hour"
+          description: "A longer absence of a broker stops writes with acks=all. Give the witness more disk space."
+
+      - alert: YeoulTakenOver
+        expr: max by (job) (yeoul_taken_over) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "One machine has taken over {{ $labels.job }}"
+          description: "New records have a single copy. Start the other machine with `yeoul server FILE --replace`."
+
       - alert: YeoulLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}

@@ -19,6 +19,7 @@ listener
 changes
 cluster
 outages
+witness
 topics
 queries
 planning

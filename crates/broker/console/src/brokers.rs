@@ -1,8 +1,9 @@
-//! The page Brokers: the state of each broker, of the controllers and of the disks.
+//! The page Brokers: the state of each broker, of the witness, of the controllers and of the disks.
 
 use authorizer::CLUSTER_NAME;
-use diagnostics::{Broker, BrokerState, Controller, Disk, DiskState, Problem, Subject};
+use diagnostics::{Broker, BrokerState, Controller, Disk, DiskState, Problem, Subject, Witness};
 
+use crate::groups::advice::sentence;
 use crate::locale::DAY_MS;
 use crate::prelude::*;
 use crate::problems::DescribedProblem;
@@ -22,6 +23,8 @@ struct BrokerList {
     #[serde(flatten)]
     freshness: Freshness,
     brokers: Vec<BrokerRow>,
+    /// `null` if the cluster has no witness.
+    witness: Option<Witness>,
     /// `null` without the permission, or if no active controller answered.
     controllers: Option<Vec<Controller>>,
     problems: Vec<DescribedProblem>,
@@ -42,6 +45,7 @@ async fn gather(cx: Context, _: NoInput) -> Result<BrokerList> {
     Ok(BrokerList {
         freshness: Freshness::of(&sample),
         brokers: sample.brokers.iter().map(row).collect(),
+        witness: sample.witness.clone(),
         problems: problems.map(|problem| DescribedProblem::new(&cx, problem)).collect(),
         controllers: Some(sample.contact.quorum.controllers().to_vec()).filter(|all| !all.is_empty()),
     })
@@ -58,6 +62,7 @@ fn render(cx: &Context, list: &BrokerList) -> Page {
             (broker_table(cx, list))
             p.more #quorum data-live { (redundancy(cx, list)) }
         }
+        (witness_section(cx))
         section #disks {
             h2 { (t!(cx, "Disks")) }
             @match cx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
@@ -70,6 +75,19 @@ fn render(cx: &Context, list: &BrokerList) -> Page {
         }
     };
     Page::new(Section::Brokers, title, body).live()
+}
+
+/// Returns nothing if the cluster has no witness.
+pub(crate) fn witness_section(cx: &Context) -> Markup {
+    let summary = cx.loaded_sample().map(|sample| sample.witness_summary()).unwrap_or_default();
+    html! {
+        @if !summary.is_empty() {
+            section {
+                h2 { (t!(cx, "Witness")) }
+                p #witness data-live { @for text in &summary { (sentence(cx, "", text)) " " } }
+            }
+        }
+    }
 }
 
 fn headline(cx: &Locale, list: &BrokerList) -> Markup {

@@ -247,6 +247,8 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
         Event::BrokerAdded { broker } => t!(cx, "Broker {id} started for the first time", id = broker),
         Event::BrokerRestarted { broker } => t!(cx, "Broker {id} restarted", id = broker),
         Event::BrokerRemoved { broker } => t!(cx, "Broker {id} removed", id = broker),
+        Event::WitnessStarted { witness } => t!(cx, "Witness {id} started", id = witness),
+        Event::WitnessRemoved { witness } => t!(cx, "Witness {id} removed", id = witness),
     }
 }
 

@@ -85,6 +85,9 @@ fn check_origin(cx: &Context) -> Result<()> {
 fn not_serving(cx: &Context) -> Option<Response> {
     let (state, mode) = (cx.inspector().state(), cx.inspector().login_mode());
     let (title, message) = match (&state, mode) {
+        (State::Witness, _) => {
+            (t!(cx, "No console"), t!(cx, "This node is the witness. The console of a broker shows its state."))
+        }
         (State::ControllerOnly, _) => {
             (t!(cx, "No console"), t!(cx, "This node is only a controller. Open the console of a broker."))
         }

@@ -191,4 +191,81 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "If half or more of the controllers have lost their disks for good, see `yeoul storage recover-quorum --help`.",
         "컨트롤러 절반 이상이 디스크를 영영 잃었다면 `yeoul storage recover-quorum --help` 명령을 참고하세요.",
     ),
+    ("Witness", "위트니스"),
+    ("and the witness", "위트니스 동기화됨"),
+    (
+        "This node is the witness. The console of a broker shows its state.",
+        "이 노드는 위트니스입니다. 상태는 브로커의 콘솔에서 확인하세요.",
+    ),
+    ("Witness {id} started", "{id}번 위트니스 시작됨"),
+    ("Witness {id} removed", "{id}번 위트니스 제거됨"),
+    (
+        "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`.",
+        "보호되지 않는 토픽이 {n}개 있습니다(예: {topic}). 보호하려면 복제본 2개와 `min.insync.replicas=2` 설정이 필요합니다.",
+    ),
+    (
+        "The witness has the second copy of the new messages of {n} partitions.",
+        "파티션 {n}개의 새 메시지는 위트니스가 두 번째 사본을 보관합니다.",
+    ),
+    (
+        "Only the witness is in sync for {n} partitions, and it serves no client. A broker that has the older messages copies the new ones from it, and then leads.",
+        "파티션 {n}개는 위트니스만 동기화되어 있는데, 위트니스는 클라이언트 요청을 처리하지 않습니다. 이전 메시지를 가진 브로커가 위트니스에서 새 메시지를 복사한 뒤 리더가 됩니다.",
+    ),
+    (
+        "Witness {id} is idle: it stores messages only while a broker is away.",
+        "{id}번 위트니스는 대기 중입니다. 브로커 한 대가 빠진 동안에만 메시지를 저장합니다.",
+    ),
+    (
+        "Witness {id} stores new messages, because a broker is out of sync.",
+        "동기화되지 않은 브로커가 있어 {id}번 위트니스가 새 메시지를 저장하고 있습니다.",
+    ),
+    ("Witness {id} is full.", "{id}번 위트니스의 디스크가 가득 찼습니다."),
+    ("Witness {id} is full", "{id}번 위트니스의 디스크가 가득 찼습니다"),
+    ("Witness {id} sends no figures.", "{id}번 위트니스가 지표를 보내지 않습니다."),
+    ("Witness {id} is away.", "{id}번 위트니스가 중단되어 있습니다."),
+    ("Witness {id} is away", "{id}번 위트니스가 중단되어 있습니다"),
+    ("It holds {size} of {n} partitions.", "파티션 {n}개에 {size}를 보관 중입니다."),
+    (
+        "Its disk has room for {size}. No recent writes show how long that lasts.",
+        "디스크 여유 공간은 {size}입니다. 최근에 측정된 쓰기가 없어 얼마나 버틸지는 알 수 없습니다.",
+    ),
+    (
+        "Its disk has room for {size}, which lasts over a year at the current write rate.",
+        "디스크 여유 공간은 {size}이며, 현재 쓰기 속도로 1년 넘게 버틸 수 있습니다.",
+    ),
+    (
+        "Its disk has room for {size}, which lasts {time} at the current write rate.",
+        "디스크 여유 공간은 {size}이며, 현재 쓰기 속도로 {time} 동안 버틸 수 있습니다.",
+    ),
+    ("The disk of witness {id} lasts only {time}", "{id}번 위트니스의 디스크는 {time}밖에 버티지 못합니다"),
+    (
+        "If a broker is away for longer at the current write rate, messages with `acks=all` fail.",
+        "현재 쓰기 속도에서 브로커가 그보다 오래 빠져 있으면 `acks=all` 메시지가 실패합니다.",
+    ),
+    (
+        "Clients do not need it now, but the next failure of a broker stops messages with `acks=all`.",
+        "지금은 클라이언트에 영향이 없지만, 브로커에 장애가 나면 `acks=all` 메시지가 실패합니다.",
+    ),
+    (
+        "{n} partitions also lack a broker, so their messages with `acks=all` fail.",
+        "파티션 {n}개는 브로커도 빠져 있어 `acks=all` 메시지가 실패합니다.",
+    ),
+    ("Give the witness more disk space.", "위트니스의 디스크 공간을 늘리세요."),
+    (
+        "Bring the missing broker back, or give the witness more disk space. Do not delete its files.",
+        "빠진 브로커를 복구하거나 위트니스의 디스크 공간을 늘리세요. 위트니스의 파일은 지우면 안 됩니다.",
+    ),
+    ("One machine has taken over the cluster", "서버 한 대가 클러스터를 넘겨받았습니다"),
+    (
+        "Each `min.insync.replicas` counts as 1, so new messages can have a single copy.",
+        "모든 `min.insync.replicas`가 1로 적용되므로 새 메시지의 사본이 하나뿐일 수 있습니다.",
+    ),
+    (
+        "Start the other machine with `yeoul server FILE --replace`. The minimum applies again when it votes and is in sync.",
+        "다른 서버를 `yeoul server FILE --replace`로 시작하세요. 그 서버가 투표에 참여하고 동기화되면 원래 설정이 다시 적용됩니다.",
+    ),
+    (
+        "To continue without node {id}, switch it off, and restart the other voter with `yeoul server FILE --take-over`. Never do this on both machines.",
+        "{id}번 노드 없이 계속하려면 그 서버의 전원을 끄고, 남은 노드를 `yeoul server FILE --take-over`로 다시 시작하세요. 절대 두 서버 모두에서 실행하면 안 됩니다.",
+    ),
 ];

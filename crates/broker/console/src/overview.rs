@@ -188,6 +188,7 @@ fn render(cx: &Context, view: &Overview) -> Page {
                 @if groups > 0 { (groups_section(cx, &view.groups_behind)) }
                 @if brokers == 1 || groups == 0 { (topics_section(cx, &view.recent_topics)) }
                 @if let Some(first) = view.recent_topics.first().filter(|_| is_trial) { (first_run::next_steps(cx, &first.topic)) }
+                (brokers::witness_section(cx))
                 @if !is_trial && !view.disks.is_empty() {
                     section {
                         (heading(t!(cx, "Disks"), urls::brokers().fragment("disks"), t!(cx, "All disks")))

@@ -11,7 +11,7 @@ use crate::history::{Day, FirstHours, combined};
 use crate::topic::{TrafficHistory, known_sum, known_total};
 use crate::{
     Broker, BrokerState, Condition, Contact, Detail, Disk, Forecast, Group, GroupTopic, Health, Point, Problem, Topic,
-    Traffic, problem,
+    Traffic, Witness, problem,
 };
 
 /// The figures of a cluster at a point in time.
@@ -25,6 +25,10 @@ pub struct Sample {
     pub groups: Vec<Arc<Group>>,
     /// The registered brokers, ordered by id.
     pub brokers: Vec<Broker>,
+    /// The registered witness. It is not among the brokers.
+    pub witness: Option<Witness>,
+    /// Whether one of two machines has taken over, and the other has not returned.
+    pub(crate) is_taken_over: bool,
     /// The active brokers that did not answer.
     pub silent: Vec<SilentBroker>,
     /// The nodes that answer.
@@ -94,9 +98,14 @@ impl Sample {
         Some(&self.groups[self.groups.binary_search_by(|group| (*group.id).cmp(id)).ok()?])
     }
 
-    /// Returns a broker by id.
+    /// Returns a broker or the witness by id.
     pub fn broker(&self, id: i32) -> Option<&Broker> {
-        self.brokers.iter().find(|broker| broker.id == id)
+        self.nodes().find(|broker| broker.id == id)
+    }
+
+    /// Returns the brokers and the witness.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Broker> {
+        self.brokers.iter().chain(self.witness.iter().map(|witness| &witness.node))
     }
 
     /// Returns the disks of all brokers.
@@ -169,6 +178,8 @@ impl Sample {
         let sample = Sample {
             at_ms: self.at_ms,
             brokers: self.brokers.iter().map(|broker| restricted_broker(broker, may)).collect(),
+            witness: self.witness.as_ref().map(|witness| restricted_witness(witness, may)),
+            is_taken_over: self.is_taken_over,
             contact: Contact {
                 quorum: if may.cluster { self.contact.quorum.clone() } else { self.contact.quorum.without_voters() },
                 unreachable: self.contact.unreachable.clone(),
@@ -251,6 +262,11 @@ fn restricted_broker(broker: &Broker, may: Permissions<'_>) -> Broker {
         disk.growing_topic.take_if(|growing| !(may.topic)(&growing.topic));
     }
     broker
+}
+
+fn restricted_witness(witness: &Witness, may: Permissions<'_>) -> Witness {
+    let (disk, lasts_ms) = if may.cluster { (witness.disk, witness.lasts_ms) } else { (None, None) };
+    Witness { disk, lasts_ms, node: restricted_broker(&witness.node, may), ..*witness }
 }
 
 fn readers(groups: &[Arc<Group>]) -> HashMap<Arc<str>, Vec<(u32, u32)>> {

@@ -27,6 +27,7 @@ mod setbacks;
 mod sharing;
 mod topic;
 mod wire;
+mod witness;
 
 pub use broker::{
     Broker, BrokerState, Condition, Disk, DiskState, Fault, GrowingTopic, Process, ReplicaFault, Shortage,
@@ -49,6 +50,7 @@ pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
 pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};
 pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, Topic, Traffic};
 pub use wire::{Wire, decode, encode};
+pub use witness::{Witness, WitnessDisk, WitnessRole, WitnessState};
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;

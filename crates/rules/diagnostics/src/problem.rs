@@ -224,6 +224,31 @@ pub enum Problem {
         /// Whether all partitions of the cluster still have a leader and accept producers.
         clients_work: bool,
     },
+    /// The witness is down, accepts no connection, or has no working disk.
+    WitnessAway {
+        /// Its node id.
+        witness: i32,
+        /// The number of partitions that need it now.
+        partitions: usize,
+    },
+    /// The witness has no room for messages.
+    WitnessFull {
+        /// Its node id.
+        witness: i32,
+        /// The number of partitions that need it now.
+        partitions: usize,
+    },
+    /// The room of the witness lasts less than an hour.
+    WitnessFills {
+        /// Its node id.
+        witness: i32,
+        /// The number of partitions that need it now.
+        partitions: usize,
+        /// The time that it lasts.
+        in_ms: i64,
+    },
+    /// One of two machines has taken over, so each `min.insync.replicas` counts as 1.
+    TakenOver,
     /// Clients exhausted a budget of a broker during the last 5 minutes.
     BudgetExhausted {
         /// The id of the broker.
@@ -253,6 +278,10 @@ impl Problem {
             }
             Problem::BrokerDown { .. }
             | Problem::BrokersUnreachable { partitions: 0, .. }
+            | Problem::WitnessAway { partitions: 0, .. }
+            | Problem::WitnessFull { partitions: 0, .. }
+            | Problem::WitnessFills { partitions: 0, .. }
+            | Problem::TakenOver
             | Problem::ControllerDown { .. }
             | Problem::ControllerBlank { .. }
             | Problem::ControllerObserves { .. }
@@ -297,8 +326,8 @@ impl Problem {
             Problem::NoController { .. } | Problem::BrokersUnreachable { .. } => (1, 0),
             Problem::NoLeader { .. } | Problem::PartitionsLost { .. } => (2, 0),
             Problem::ProducersFail { .. } => (3, 0),
-            Problem::DiskFailed { .. } => (4, 0),
-            Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } => (5, 0),
+            Problem::DiskFailed { .. } | Problem::WitnessAway { .. } | Problem::TakenOver => (4, 0),
+            Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } | Problem::WitnessFull { .. } => (5, 0),
             Problem::BrokerDown { .. }
             | Problem::ControllerDown { .. }
             | Problem::ControllerBlank { .. }
@@ -306,7 +335,7 @@ impl Problem {
             Problem::FaultyReplicas { .. } => (7, 0),
             Problem::BudgetExhausted { .. } => (8, 0),
             Problem::SharedGroup { .. } => (9, 0),
-            Problem::DiskFills { in_ms, .. } => (10, *in_ms),
+            Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::LostMessages { .. } => (12, 0),
         };
@@ -321,13 +350,16 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
         _ => of_absent_nodes(sample),
     };
     problems.extend(lost_partitions(&sample.topics));
-    problems.extend(faulty_replicas(&sample.brokers));
-    for broker in &sample.brokers {
-        problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
+    problems.extend(faulty_replicas(sample));
+    problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
+    for broker in sample.nodes() {
         problems
             .extend(broker.condition.is_blank_controller.then_some(Problem::ControllerBlank { controller: broker.id }));
         let observes = Problem::ControllerObserves { controller: broker.id };
         problems.extend(broker.condition.is_observing_controller.then_some(observes));
+    }
+    for broker in &sample.brokers {
+        problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
         problems.extend(budget_exhausted(broker));
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
@@ -357,10 +389,14 @@ pub(crate) fn is_absent(sample: &Sample, id: i32) -> bool {
 
 fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     let mut problems: Vec<_> = no_leader(&sample.topics).into_iter().chain(producers_fail(&sample.topics)).collect();
-    let (brokers, partitions) = (sample.contact.unreachable.clone(), sample.totals.health.stalled);
+    let (mut brokers, partitions) = (sample.contact.unreachable.clone(), sample.totals.health.stalled);
+    brokers.retain(|id| sample.witness.as_ref().is_none_or(|witness| witness.id != *id));
+    problems.extend(sample.witness_problem());
+    // After a takeover, a plain start does not bring the other machine back.
+    let needs_replacement = sample.is_taken_over && sample.brokers.len() == 2;
     problems.extend((!brokers.is_empty()).then_some(Problem::BrokersUnreachable { brokers, partitions }));
     for broker in &sample.brokers {
-        problems.extend(broker_down(broker, sample));
+        problems.extend(broker_down(broker, sample).filter(|_| !needs_replacement));
         problems.extend(broker.condition.is_isolated.then_some(Problem::BrokerIsolated { broker: broker.id }));
     }
     let all = sample.contact.quorum.controllers();
@@ -384,9 +420,9 @@ fn lost_partitions(topics: &[Arc<Topic>]) -> Option<Problem> {
 }
 
 /// Several leaders can report the same slow broker, and all replicas report the records that none of them has.
-fn faulty_replicas(brokers: &[Broker]) -> impl Iterator<Item = Problem> {
+fn faulty_replicas(sample: &Sample) -> impl Iterator<Item = Problem> {
     let mut found = BTreeMap::new();
-    for replica in brokers.iter().flat_map(|broker| &broker.condition.faults) {
+    for replica in sample.nodes().flat_map(|broker| &broker.condition.faults) {
         let broker = (replica.fault != Fault::DamagedEverywhere).then_some(replica.broker);
         let (_, all) = found.entry((replica.fault, broker)).or_insert((replica, BTreeSet::new()));
         all.insert((&replica.topic, replica.partition));

@@ -6,14 +6,18 @@ use protocol::Uuid;
 
 use crate::{
     Condition, Contact, Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, Rebalance, Retention,
-    Setbacks, Sharing,
+    Setbacks, Sharing, WitnessDisk, WitnessRole,
 };
 
 /// The brokers and topics in the metadata, and the nodes that answer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Layout {
-    /// The id of each registered broker, and whether it is active. Ordered by id.
+    /// The id of each registered broker or witness, and whether it is active. Ordered by id.
     pub brokers: Vec<(i32, bool)>,
+    /// The id of the witness.
+    pub witness: Option<i32>,
+    /// Whether one of two machines has taken over.
+    pub is_taken_over: bool,
     /// The topics, ordered by name.
     pub topics: Vec<TopicLayout>,
     /// The probes of this sample.
@@ -33,7 +37,7 @@ pub struct TopicLayout {
     pub partitions: Vec<PartitionLayout>,
     /// The partition and the broker of each replica that is down or out of sync.
     pub absent_replicas: Vec<(i32, i32)>,
-    /// The partition and the broker of each other replica, ordered by partition.
+    /// The partition and the broker of each other replica, including a witness in sync. Ordered by partition.
     pub in_sync_replicas: Vec<(i32, i32)>,
 }
 
@@ -52,6 +56,8 @@ pub struct PartitionLayout {
     pub in_sync_min: u16,
     /// Whether all replicas have lost their log directories, and an unclean election can choose an empty leader.
     pub is_lost: bool,
+    /// `None` if no witness protects the partition. `replicas` and `in_sync` never count the witness.
+    pub witness: Option<WitnessRole>,
 }
 
 /// The counters and offsets of a broker. A broker needs no memory of earlier readings to take a reading.
@@ -75,6 +81,8 @@ pub struct Reading {
     pub delays: Vec<FetchDelay>,
     /// The faults.
     pub condition: Condition,
+    /// `None` unless the node is a witness whose disk works.
+    pub witness: Option<WitnessDisk>,
 }
 
 /// A log directory.

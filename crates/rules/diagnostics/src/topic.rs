@@ -7,8 +7,8 @@ use protocol::Uuid;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::DAY_MS;
 use crate::history::Day;
+use crate::{DAY_MS, WitnessRole};
 
 /// A topic without a message for this long is idle.
 const IDLE_MS: i64 = 7 * DAY_MS;
@@ -166,6 +166,8 @@ pub struct Partition {
     pub is_stalled: bool,
     /// Whether all replicas have lost their log directories.
     pub is_lost: bool,
+    /// `None` if no witness protects the partition. `replicas` and `in_sync` never count the witness.
+    pub witness: Option<WitnessRole>,
     /// `None` if no leader answered.
     pub log: Option<LogExtent>,
     /// `None` if no leader answered, or before the second sample.
@@ -181,7 +183,8 @@ pub struct Partition {
 impl Partition {
     /// Whether the leader rejects producers with acks=all.
     pub fn refuses_producers(&self) -> bool {
-        self.leader.is_some() && self.in_sync < self.in_sync_min
+        let copies = self.in_sync.saturating_add((self.witness == Some(WitnessRole::InSync)).into());
+        self.leader.is_some() && copies < self.in_sync_min
     }
 
     /// Whether the leader may be dead, or cut off and still at work. A sum without its rate would then mislead.

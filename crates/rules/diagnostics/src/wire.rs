@@ -11,11 +11,11 @@ use crate::{
     Client, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Fault, FetchDelay, GroupReading, GroupType,
     HeldPartition, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position,
     Process, Quota, Reading, Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset,
-    Sharing, SharingKind, Shortage, Side, Skip, TopicReading,
+    Sharing, SharingKind, Shortage, Side, Skip, TopicReading, WitnessDisk,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 6;
+const VERSION: u8 = 7;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -273,7 +273,8 @@ macro_rules! structures {
 }
 
 structures! {
-    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition }
+    Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition, witness }
+    WitnessDisk { partitions, stored_bytes, room_bytes }
     Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, leads_on_full_disk, faults }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }

@@ -170,8 +170,7 @@ pub(super) async fn offsets_at(cx: &Context, partitions: &[TopicPartition], time
     let image = cx.inspector().image();
     let mut by_leader = BTreeMap::<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>>::new();
     for (topic, number) in partitions {
-        let leader = image.topics.by_name(topic).and_then(|topic| Some(topic.partition(*number)?.leader));
-        let leader = leader.filter(|id| *id >= 0);
+        let leader = image.topics.by_name(topic).and_then(|topic| topic.partition(*number)?.leading_broker());
         let leader = leader.ok_or_else(|| unknown_offset(cx, topic, *number, ErrorCode::LeaderNotAvailable))?;
         let partition = ListOffsetsPartition { partition_index: *number, timestamp, ..Default::default() };
         by_leader.entry(leader).or_default().entry(topic).or_default().push(partition);

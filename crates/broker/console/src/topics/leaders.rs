@@ -129,7 +129,7 @@ pub(super) fn by_leader<T>(
     for (partition, item) in items {
         match current
             .and_then(|topic| topic.partition(partition))
-            .map(|found| found.leader)
+            .and_then(|found| found.leading_broker())
             .filter(|id| image.cluster.is_active(*id))
         {
             Some(leader) => by_leader.entry(leader).or_default().push((partition, item)),

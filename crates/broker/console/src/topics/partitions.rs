@@ -144,6 +144,7 @@ fn row(cx: &Context, list: &PartitionList, partition: &Partition) -> Markup {
             @if partition.leader.is_none() { td.critical { (t!(cx, "no leader")) } }
             @else if partition.is_stalled { td.critical { (t!(cx, "unknown")) ", " (t!(cx, "producers fail")) } }
             @else if partition.refuses_producers() { td.critical { (in_sync) ", " (t!(cx, "producers fail")) } }
+            @else if partition.witness == Some(diagnostics::WitnessRole::InSync) { td.warning { (in_sync) ", " (t!(cx, "and the witness")) } }
             @else { td.warning[partition.in_sync < partition.replicas] { (in_sync) } }
         }
     }

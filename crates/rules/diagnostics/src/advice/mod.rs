@@ -7,6 +7,7 @@
 //! | `conditions` | groups without a diagnosis, and the loss of messages |
 //! | `problems` | the advice for each [`Problem`] |
 //! | `outages` | its part for nodes and replicas that do not work |
+//! | `witness` | its part for the witness and for a takeover |
 //! | `remedies` | the steps with commands, which several causes share |
 //! | `report` | the answer for `yeoul lag` |
 //! | `status` | the answer for `yeoul status` |
@@ -20,12 +21,13 @@ mod remedies;
 mod report;
 mod status;
 mod text;
+mod witness;
 
 use std::sync::Arc;
 
 pub use outages::node_ids;
 pub use report::{GroupLag, LagQuery, LagReport, PartitionLag, ReportedStep};
-pub use status::{NodeState, NodeStatus, ReportedProblem, StatusReport};
+pub use status::{NodeState, NodeStatus, ReportedProblem, StatusReport, WitnessStatus};
 pub use text::{Command, ENGLISH_UNITS, Page, Sentence, Value, duration, grouped, is_hidden, printable, rate, sized};
 use text::{say, say_n};
 

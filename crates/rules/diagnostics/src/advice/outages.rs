@@ -66,13 +66,22 @@ pub(super) fn no_controller(
         [id] => say!("Start node {id}. If it runs, check its log and the network.", id = number(id)),
         _ => say!("Start the nodes {ids}. If they run, check their logs and the network.", ids = ids(&absent)),
     };
+    let advice = advice.because(cause).because(effect).then(start);
+    if let (2, [id]) = (voters, controllers)
+        && brokers.contains(id)
+    {
+        return advice.then(say!(
+            "To continue without node {id}, switch it off, and restart the other voter with `yeoul server FILE --take-over`. Never do this on both machines.",
+            id = number(*id)
+        ));
+    }
     let cut_off = isolated.map(|id| {
         say!(
             "If only broker {id} is cut off, the other brokers still work: check them with `yeoul status`.",
             id = number(id)
         )
     });
-    advice.because(cause).because(effect).then(start).then_all(cut_off.map(Into::into)).then(say!(
+    advice.then_all(cut_off.map(Into::into)).then(say!(
         "If half or more of the controllers have lost their disks for good, see `yeoul storage recover-quorum --help`."
     ))
 }

@@ -1,7 +1,7 @@
 //! The advice for each problem. The headline says what is wrong, the evidence gives the cause and the effect, and the steps help.
 
 use super::outages::{self, restart};
-use super::{Advice, Sentence, Value, count, name, number, say, say_n};
+use super::{Advice, Sentence, Value, count, name, number, say, say_n, witness};
 use crate::problem::is_absent;
 use crate::{GrowingTopic, Lag, Problem, Sample, Shortage};
 
@@ -26,14 +26,19 @@ impl Sample {
             Problem::FaultyReplicas { partitions, first } => outages::faulty_replicas(*partitions, first, connection),
             Problem::NoLeader { partitions, topic, more_topics, brokers } => {
                 outages::no_leader(*partitions, topic, *more_topics, &self.stopped(brokers))
+                    .because(self.witness_leads())
             }
             Problem::ProducersFail { partitions, topic, in_sync, in_sync_min, brokers } => {
                 producers_fail(*partitions, topic, (*in_sync, *in_sync_min), &self.stopped(brokers))
             }
             Problem::BrokerDown { broker, since_ms, partitions, in_sync, replicas, clients_work } => {
                 let missing = (*partitions > 0).then_some((*partitions, *in_sync, *replicas));
-                broker_down(*broker, self.time(*since_ms), missing, *clients_work)
+                broker_down(*broker, self.time(*since_ms), missing, *clients_work).because(self.witness_helps())
             }
+            Problem::WitnessAway { witness, partitions } => witness::away(*witness, *partitions),
+            Problem::WitnessFull { witness, partitions } => witness::full(*witness, *partitions),
+            Problem::WitnessFills { witness, partitions, in_ms } => witness::fills(*witness, *partitions, *in_ms),
+            Problem::TakenOver => witness::taken_over(),
             Problem::DiskFailed { broker, path, error, since_ms, partitions } => {
                 disk_failed(*broker, path, error, self.time(*since_ms), *partitions)
             }

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::report::{CONNECTION_BYTES_MAX, step};
 use super::{ReportedStep, printable};
 use crate::problem::is_absent;
-use crate::{Broker, BrokerState, Condition, Fault, Problem, Quorum, ReplicaFault, Sample, Severity};
+use crate::{
+    Broker, BrokerState, Condition, Fault, Problem, Quorum, ReplicaFault, Sample, Severity, Witness, WitnessState,
+};
 
 const PROBLEMS_MAX: usize = 100;
 
@@ -21,8 +23,10 @@ pub struct StatusReport {
     pub can_stop_node: Option<bool>,
     /// `None` if the answering broker cannot know it.
     pub has_active_controller: Option<bool>,
-    /// The brokers and the voters, ordered by id.
+    /// The brokers, the witness and the voters, ordered by id.
     pub nodes: Vec<NodeStatus>,
+    /// `None` if the cluster has no witness.
+    pub witness: Option<WitnessStatus>,
     /// The number of partitions.
     pub partitions: usize,
     /// The partitions with a leader and all replicas in sync.
@@ -35,7 +39,23 @@ pub struct StatusReport {
     pub omitted: usize,
 }
 
-/// A broker or a voter.
+/// A [`Witness`] with its disk. The figures are `None` if it did not answer, and without `Describe` on the cluster.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[allow(missing_docs, reason = "`Witness` and `WitnessDisk` describe the fields")]
+pub struct WitnessStatus {
+    pub id: i32,
+    pub state: WitnessState,
+    pub partitions: Option<u64>,
+    pub stored_bytes: Option<u64>,
+    pub room_bytes: Option<u64>,
+    pub lasts_ms: Option<i64>,
+    pub unprotected_topics: usize,
+    /// The same in sentences. The first has the state.
+    pub summary: Vec<String>,
+}
+
+/// A broker, the witness or a voter.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct NodeStatus {
@@ -47,7 +67,7 @@ pub struct NodeStatus {
     pub state: NodeState,
     /// `active`, `follower` or `behind`, or `voter` while no controller is active. `None` for other nodes.
     pub controller: Option<String>,
-    /// The number of partitions that the metadata assigns to this leader. `None` for a node that is only a controller.
+    /// The number of partitions that the metadata assigns to this leader. `None` for a node that is no broker.
     pub leads: Option<usize>,
     /// The version of Yeoul, if the broker has answered.
     pub version: Option<String>,
@@ -94,7 +114,7 @@ impl Sample {
             return None;
         }
         let voters = self.voters();
-        let ids: BTreeSet<i32> = self.brokers.iter().map(|it| it.id).chain(voters.iter().map(|it| it.0)).collect();
+        let ids: BTreeSet<i32> = self.nodes().map(|it| it.id).chain(voters.iter().map(|it| it.0)).collect();
         let node = |id| {
             let (broker, voter) = (self.broker(id), voters.iter().find(|voter| voter.0 == id));
             NodeStatus {
@@ -102,7 +122,7 @@ impl Sample {
                 address: address(id).map(|address| printable(&address)),
                 state: self.node_state(id, voter.is_some_and(|voter| voter.2)),
                 controller: voter.map(|voter| voter.1.to_owned()),
-                leads: broker.map(|broker| broker.leader_partitions),
+                leads: self.brokers.iter().find(|broker| broker.id == id).map(|broker| broker.leader_partitions),
                 version: broker.and_then(|broker| Some(printable(&broker.process.as_ref()?.version))),
             }
         };
@@ -111,17 +131,31 @@ impl Sample {
             can_stop_node: None,
             has_active_controller: self.contact.quorum.is_active(),
             nodes: ids.into_iter().map(node).collect(),
+            witness: self.witness.as_ref().map(|witness| self.witness_status(witness)),
             partitions: self.totals.health.partitions,
             partitions_in_sync: self.totals.health.in_sync,
             partitions_without_spare: self
                 .topics
                 .iter()
                 .flat_map(|topic| &topic.partitions)
-                .filter(|it| it.replicas <= it.in_sync_min)
+                .filter(|it| it.replicas <= it.in_sync_min && it.witness.is_none())
                 .count(),
             problems: self.problems.iter().take(PROBLEMS_MAX).map(|it| self.reported(it, connection)).collect(),
             omitted: self.problems.len().saturating_sub(PROBLEMS_MAX),
         })
+    }
+
+    fn witness_status(&self, &Witness { id, state, disk, lasts_ms, .. }: &Witness) -> WitnessStatus {
+        WitnessStatus {
+            id,
+            state,
+            partitions: disk.map(|disk| disk.partitions),
+            stored_bytes: disk.map(|disk| disk.stored_bytes),
+            room_bytes: disk.map(|disk| disk.room_bytes),
+            lasts_ms,
+            unprotected_topics: self.unprotected_topics().count(),
+            summary: self.witness_summary().iter().map(ToString::to_string).collect(),
+        }
     }
 
     /// Whether all nodes work and all replicas are in sync, so that an operator can stop a node.
@@ -141,7 +175,9 @@ impl Sample {
         };
         quorum.is_active() == Some(true)
             && quorum.controllers().iter().all(|voter| voter.is_up_to_date)
-            && self.brokers.iter().all(works)
+            && self.nodes().all(works)
+            && !self.has_unusable_witness()
+            && !self.is_taken_over
             && health.in_sync == health.partitions
     }
 
@@ -150,7 +186,12 @@ impl Sample {
         let mut faults = self.brokers.iter().flat_map(|broker| &broker.condition.faults);
         let has_damaged_leader =
             faults.any(|replica| replica.fault == Fault::Damaged && leader_of(replica) == Some(replica.broker));
-        self.totals.health.failing() == 0 && !has_damaged_leader && !self.brokers.iter().any(stops_clients)
+        // A full witness stays in the ISR of a quiet partition until the next message.
+        let lacks_witness = self.has_unusable_witness() && self.needing_witness() > 0;
+        self.totals.health.failing() == 0
+            && !lacks_witness
+            && !has_damaged_leader
+            && !self.brokers.iter().any(stops_clients)
     }
 
     /// Returns the id and the role of each voter, and whether it works.

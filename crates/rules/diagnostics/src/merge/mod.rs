@@ -19,7 +19,7 @@ use progress::Question;
 
 use crate::{
     BEHIND_MS, Group, GroupPartition, GroupTopic, HotKey, Layout, Lookup, Position, Reading, Sample, Totals,
-    Transaction,
+    Transaction, Witness,
 };
 
 /// A rate covers at least this long. A sample that follows sooner repeats the previous rate.
@@ -50,6 +50,10 @@ impl Merger {
         let topics = topics::merge(layout, &readings, &windows, &self.previous, now_ms);
         let mut sample = Sample { at_ms: now_ms, topics, contact: layout.contact.clone(), ..Sample::default() };
         sample.brokers = self.brokers.describe(layout, &readings, &sample);
+        let witness = sample.brokers.extract_if(.., |node| Some(node.id) == layout.witness).next();
+        let disk = layout.witness.and_then(|id| readings.get(&id)?.witness);
+        sample.witness = witness.map(|node| Witness::of(node, disk, &sample));
+        sample.is_taken_over = layout.is_taken_over;
         sample.totals = Totals { produce_latency_ms: self.brokers.produce_latency_ms(&readings), ..Totals::default() };
         let groups = groups::draft(&mut readings, &sample, &self.previous);
         sample.lacks_coordinators = readings.values().any(|reading| reading.is_loading_groups)

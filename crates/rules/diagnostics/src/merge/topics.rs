@@ -99,12 +99,21 @@ fn merge_partition(
     log: Option<(&LogReading, Window)>,
     before: Option<&Partition>,
 ) -> Partition {
-    let PartitionLayout { partition, leader, replicas, in_sync, in_sync_min, is_lost } = *layout;
+    let PartitionLayout { partition, leader, replicas, in_sync, in_sync_min, is_lost, witness } = *layout;
     // The counters of a new partition start at 0. The counters of another leader are not comparable.
     let baseline =
         before.map_or(Some(Counters::default()), |before| before.baseline.filter(|_| before.leader == leader));
-    let unreported =
-        Partition { partition, leader, replicas, in_sync, in_sync_min, is_lost, baseline, ..Partition::default() };
+    let unreported = Partition {
+        partition,
+        leader,
+        replicas,
+        in_sync,
+        in_sync_min,
+        is_lost,
+        witness,
+        baseline,
+        ..Partition::default()
+    };
     let Some((log, window)) = log else { return unreported };
     let earlier = before.and_then(|before| before.traffic);
     let is_unchanged = baseline == Some(log.counters);

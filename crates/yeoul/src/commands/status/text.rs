@@ -1,7 +1,7 @@
 //! The output of `yeoul status` (pure).
 
-use diagnostics::Severity;
 use diagnostics::advice::{NodeState, NodeStatus, ReportedProblem, StatusReport, grouped};
+use diagnostics::{Severity, WitnessState};
 use yeoul_tools::terminal::columns::{aligned, or_missing};
 use yeoul_tools::terminal::units::counted;
 
@@ -11,7 +11,10 @@ pub const CAN_STOP: &str = "All nodes run, and all replicas are in sync. You can
 pub fn status(report: &StatusReport) -> String {
     let verdict = if report.clients_work { "Clients can work." } else { "Clients fail." };
     let mut text = format!("{verdict} {}.\n\n", in_sync(report));
-    text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], report.nodes.iter().map(node));
+    let witness = report.witness.as_ref();
+    let rows = report.nodes.iter().map(|it| node(it, witness.is_some_and(|witness| witness.id == it.id)));
+    text += &aligned(["NODE", "ADDRESS", "STATE", "CONTROLLER", "LEADS", "VERSION"], rows);
+    text.extend(witness.map(|witness| format!("\n{}\n", witness.summary.join("\n  "))));
     text.extend(report.problems.iter().map(problem));
     if report.omitted > 0 {
         text += &format!("\n… and {}\n", counted(report.omitted, "more problem"));
@@ -35,13 +38,21 @@ pub fn can_stop(report: &StatusReport) -> String {
             &format!("\nWarning: a stop can interrupt {partitions} with no more replicas than min.insync.replicas.");
     }
     if (1..3).contains(&report.nodes.iter().filter(|node| node.controller.is_some()).count()) {
-        text += "\nWarning: fewer than three controllers vote, so no leader can change while one of them is down.";
+        text += "\nWarning: fewer than three controllers vote, so no leader can change while one of them is down. If \
+                 that node has replicas, their partitions accept no acks=all meanwhile.";
     }
     text
 }
 
 /// Returns the reason why a report does not permit to stop a node.
 pub fn obstacle(report: &StatusReport) -> String {
+    if let Some(witness) = report.witness.as_ref().filter(|witness| witness.state.is_unusable()) {
+        return format!(
+            "witness {} is {}",
+            witness.id,
+            if witness.state == WitnessState::Full { "full" } else { "away" }
+        );
+    }
     match report.problems.first() {
         Some(problem) if problem.severity == Severity::Critical => problem.title.clone(),
         _ => {
@@ -55,7 +66,7 @@ fn in_sync(report: &StatusReport) -> String {
     format!("Partitions in sync: {some} of {all}")
 }
 
-fn node(node: &NodeStatus) -> Vec<String> {
+fn node(node: &NodeStatus, is_witness: bool) -> Vec<String> {
     let state = match node.state {
         NodeState::Running => "running",
         NodeState::Silent => "sends no figures",
@@ -64,7 +75,8 @@ fn node(node: &NodeStatus) -> Vec<String> {
     };
     let [address, controller, version] =
         [&node.address, &node.controller, &node.version].map(|it| or_missing(it.as_ref()));
-    vec![node.id.to_string(), address, state.to_owned(), controller, or_missing(node.leads), version]
+    let id = format!("{}{}", node.id, if is_witness { " (witness)" } else { "" });
+    vec![id, address, state.to_owned(), controller, or_missing(node.leads), version]
 }
 
 fn problem(problem: &ReportedProblem) -> String {

@@ -147,8 +147,11 @@ async fn original(cx: &Context, topic: &Arc<Topic>, Place { partition, offset }:
 fn choose_partition(cx: &Context, topic: &Topic, requested: Option<i32>, draft: &Draft) -> Result<i32> {
     let any = || {
         let cluster = cx.inspector().image().cluster;
-        let led: Vec<i32> =
-            topic.partitions().filter(|(_, found)| cluster.is_active(found.leader)).map(|(number, _)| number).collect();
+        let led: Vec<i32> = topic
+            .partitions()
+            .filter(|(_, found)| found.leading_broker().is_some_and(|id| cluster.is_active(id)))
+            .map(|(number, _)| number)
+            .collect();
         let draw = cx.inspector().host().random.next_u64() as usize;
         led.get(draw % led.len().max(1)).copied().unwrap_or(0)
     };

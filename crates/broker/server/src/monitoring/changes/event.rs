@@ -61,6 +61,10 @@ pub enum Event {
     BrokerRestarted { broker: i32 },
     /// A broker was unregistered.
     BrokerRemoved { broker: i32 },
+    /// A new process of the witness has registered.
+    WitnessStarted { witness: i32 },
+    /// The witness was unregistered.
+    WitnessRemoved { witness: i32 },
 }
 
 /// The resource that has a setting.

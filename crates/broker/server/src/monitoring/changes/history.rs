@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use metadata::{ConfigResource, ResourceType};
+use metadata::{ConfigResource, ResourceType, WITNESS_VERSION};
 use protocol::Uuid;
 use protocol::messages::{ConfigRecord, MetadataRecord, RegisterBrokerRecord};
 use quorum::PastBatch;
@@ -31,6 +31,7 @@ pub(super) struct History {
     /// The values of sensitive settings are empty.
     settings: BTreeMap<SettingOwner, BTreeMap<String, String>>,
     incarnations: BTreeMap<i32, Uuid>,
+    witness: Option<i32>,
     /// The topic whose records continue the last change.
     growing: Option<Uuid>,
     /// The state to which an abort of the open transaction returns (KIP-868).
@@ -86,10 +87,11 @@ impl History {
             }
             MetadataRecord::RegisterBroker(record) => return self.register(&record),
             MetadataRecord::UnregisterBroker(record) => {
-                return self
-                    .incarnations
-                    .remove(&record.broker_id)
-                    .map(|_| Event::BrokerRemoved { broker: record.broker_id });
+                self.incarnations.remove(&record.broker_id)?;
+                return Some(match self.witness.take_if(|id| *id == record.broker_id) {
+                    Some(witness) => Event::WitnessRemoved { witness },
+                    None => Event::BrokerRemoved { broker: record.broker_id },
+                });
             }
             MetadataRecord::BeginTransaction(_) => self.before_transaction = Some(Box::new(self.clone())),
             MetadataRecord::EndTransaction(_) => self.before_transaction = None,
@@ -145,8 +147,12 @@ impl History {
     fn register(&mut self, record: &RegisterBrokerRecord) -> Option<Event> {
         let broker = record.broker_id;
         match self.incarnations.insert(broker, record.incarnation_id) {
+            Some(before) if before == record.incarnation_id => None,
+            _ if record.features.iter().any(|it| it.name == WITNESS_VERSION && it.min_supported_version > 0) => {
+                Some(Event::WitnessStarted { witness: *self.witness.insert(broker) })
+            }
             None => Some(Event::BrokerAdded { broker }),
-            Some(before) => (before != record.incarnation_id).then_some(Event::BrokerRestarted { broker }),
+            Some(_) => Some(Event::BrokerRestarted { broker }),
         }
     }
 }

@@ -142,7 +142,9 @@ fn targets_of(event: &Event) -> (Vec<Target>, Option<&str>) {
         Event::TopicCreated { topic, .. } => Target::NewTopic(topic.clone()),
         Event::TopicDeleted { topic } => Target::DeletedTopic(topic.clone()),
         Event::PartitionsAdded { topic, .. } => Target::Partitions(topic.clone()),
-        Event::BrokerRemoved { broker } => Target::RemovedBroker(broker.to_string()),
+        Event::BrokerRemoved { broker } | Event::WitnessRemoved { witness: broker } => {
+            Target::RemovedBroker(broker.to_string())
+        }
         Event::SettingChanged { owner, name, to, .. } => {
             return (
                 vec![Target::Setting(owner.clone(), name.clone()), Target::AllSettings(owner.clone())],

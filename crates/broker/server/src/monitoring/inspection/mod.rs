@@ -77,6 +77,8 @@ pub enum State {
     Stopping,
     /// The node is not a broker, so it never shows the cluster.
     ControllerOnly,
+    /// The same for a witness.
+    Witness,
 }
 
 /// The permissions of a viewer at one moment. The checks take no lock and log nothing.
@@ -137,6 +139,7 @@ impl Inspector {
     pub fn state(&self) -> State {
         match self.0.status.stage() {
             _ if !self.0.initial_config.node.roles.broker => State::ControllerOnly,
+            _ if self.0.initial_config.node.roles.witness => State::Witness,
             Stage::Starting => State::Starting,
             Stage::Serving(_) => State::Serving,
             Stage::Stopping => State::Stopping,

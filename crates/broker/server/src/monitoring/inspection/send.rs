@@ -102,11 +102,12 @@ impl Inspector {
     ) -> Result<ProduceResponse, SendError> {
         let mut pauses = RETRY_PAUSES_MS.into_iter();
         loop {
-            let leader = self.image().topics.by_name(topic).and_then(|it| it.partition(partition)).map(|it| it.leader);
+            let leader =
+                self.image().topics.by_name(topic).and_then(|it| it.partition(partition)).map(|it| it.leading_broker());
             let response = match leader {
                 None => return self.send(viewer, self.node_id(), request).await,
-                Some(..0) => return Err(SendError::NoLeader),
-                Some(leader) => self.send(viewer, leader, request).await?,
+                Some(None) => return Err(SendError::NoLeader),
+                Some(Some(leader)) => self.send(viewer, leader, request).await?,
             };
             match pauses.next().filter(|_| has_error(&response, ErrorCode::UnknownTopicOrPartition)) {
                 Some(pause_ms) => sleep(Duration::from_millis(pause_ms)).await,
@@ -137,14 +138,15 @@ impl Inspector {
 
     /// The first FindCoordinator of a cluster creates `__consumer_offsets`. If the viewer may not send it, this broker denies the request.
     async fn coordinator(&self, viewer: &Viewer, group: &str) -> Result<i32, SendError> {
-        let leader = || partition_in(&self.image(), CONSUMER_OFFSETS, group).map(|partition| partition.leader);
+        let leader =
+            || partition_in(&self.image(), CONSUMER_OFFSETS, group).map(|partition| partition.leading_broker());
         if leader().is_none() {
             let find = FindCoordinatorRequest { coordinator_keys: vec![group.to_owned()], ..Default::default() };
             if has_error(&self.send(viewer, self.node_id(), &find).await?, ErrorCode::GroupAuthorizationFailed) {
                 return Ok(self.node_id());
             }
         }
-        leader().filter(|leader| *leader >= 0).ok_or(SendError::NoCoordinator)
+        leader().flatten().ok_or(SendError::NoCoordinator)
     }
 }
 

@@ -89,11 +89,11 @@ pub(super) fn of_cluster(broker: &Broker) -> Vec<Family> {
         .collect()
 }
 
-/// A partition with a single replica keeps its leader while the broker is away.
+/// A partition with a single replica keeps its leader while the broker is away. A witness does not lead for clients.
 fn offline_partition_count(image: &Image) -> usize {
     let inactive = image.cluster.brokers().map(|known| known.broker_id).filter(|id| !image.cluster.is_active(*id));
     let led_by = |id| image.topics.indexed(Index::Broker(id)).filter(move |(_, _, partition)| partition.leader == id);
-    image.topics.indexed(Index::Leaderless).chain(inactive.flat_map(led_by)).count()
+    image.topics.indexed(Index::Leaderless).chain(inactive.chain(image.cluster.witness()).flat_map(led_by)).count()
 }
 
 /// Returns the state of this node in the metadata quorum.

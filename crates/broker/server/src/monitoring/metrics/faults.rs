@@ -76,6 +76,11 @@ pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
             "Whether this controller is not among the voters",
             Value::flag(broker.node.is_observing_controller()),
         ),
+        gauge(
+            "yeoul_taken_over",
+            "Whether one of two machines has taken over",
+            Value::flag(published.image.features.is_taken_over()),
+        ),
         moves,
     ];
     let count = |fault| Value::whole(found.iter().filter(|replica| replica.fault == fault).count());

@@ -16,6 +16,7 @@ mod remote_ends;
 mod requests;
 mod share_delivery;
 mod transactions;
+mod witness;
 
 use std::fmt;
 use std::sync::Arc;
@@ -43,12 +44,14 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<S
     let mut next_records = status.next_records.lock().await;
     let mut families = cluster::of_process(status);
     if let Stage::Serving(serving) = status.stage() {
-        let (groups, transactions) = futures::future::join(
+        let (groups, transactions, witness) = futures::future::join3(
             groups::with_share_positions(&serving.broker),
             transactions::of_coordinators(&serving.broker),
+            witness::of_cluster(&serving.broker),
         )
         .await;
         families.extend(transactions);
+        families.extend(witness);
         let ends = RemoteEnds::ask(&serving.broker, &groups).await;
         let known = std::mem::take(&mut *next_records);
         let now_ms = status.now_ms();

@@ -171,6 +171,13 @@ fn of_logs(logs: &[Arc<Log>]) -> Vec<Family> {
     LOG_METRICS.iter().map(family).chain([left.with(Vec::new(), Value::whole(left_out))]).collect()
 }
 
+/// Whether a running witness would replace the next broker that leaves the ISR.
+fn has_spare_witness(image: &metadata::Image, led: &Partition) -> bool {
+    let known = || image.topics.by_id(led.topic_id)?.partition(led.log.id().partition);
+    let is_spare = |id| image.cluster.is_active(id) && known().is_some_and(|known| !known.isr.contains(&id));
+    led.in_sync_min == 2 && image.cluster.witness().is_some_and(is_spare)
+}
+
 fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize) -> Vec<Family> {
     let published = broker.node.published();
     let assigned: Vec<_> = published
@@ -178,12 +185,15 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
         .topics
         .indexed(metadata::Index::Broker(broker.node.id))
         .map(|(_, _, partition)| partition)
+        .filter(|partition| partition.replicas.contains(&broker.node.id))
         .collect();
     let count_where =
         |wanted: &dyn Fn(&Partition) -> bool| partitions.iter().filter(|partition| wanted(partition)).count();
     let led = || assigned.iter().filter(|partition| partition.leader == broker.node.id);
     let under_replicated = led()
-        .filter(|partition| partition.isr.len() + partition.adding_replicas.len() < partition.replicas.len())
+        .filter(|partition| {
+            partition.brokers_in_sync().count() + partition.adding_replicas.len() < partition.replicas.len()
+        })
         .count();
     let counts = [
         (
@@ -211,7 +221,9 @@ fn of_replicas(broker: &Broker, partitions: &[Arc<Partition>], log_count: usize)
         (
             "kafka_server_replicamanager_atminisrpartitioncount",
             "Partitions led by this broker with exactly min.insync.replicas in-sync replicas",
-            count_where(&|partition| partition.in_sync == partition.in_sync_min),
+            count_where(&|partition| {
+                partition.in_sync == partition.in_sync_min && !has_spare_witness(&published.image, partition)
+            }),
         ),
     ];
     let family = |(name, help, count)| Family::gauge(name, help).with(Vec::new(), Value::whole(count));

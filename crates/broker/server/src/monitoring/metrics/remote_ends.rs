@@ -50,8 +50,8 @@ impl RemoteEnds {
 fn by_leader<'a>(image: &Image, groups: &'a [GroupOffsets]) -> BTreeMap<i32, PartitionsByTopic<'a>> {
     let mut leaders = BTreeMap::<_, PartitionsByTopic<'a>>::new();
     for (topic, number, _) in groups.iter().flat_map(|group| &group.committed).take(SERIES_MAX) {
-        if let Some(partition) = image.topics.by_name(topic).and_then(|known| known.partition(*number)) {
-            leaders.entry(partition.leader).or_default().entry(topic).or_default().insert(*number);
+        if let Some(leader) = image.topics.by_name(topic).and_then(|known| known.partition(*number)?.leading_broker()) {
+            leaders.entry(leader).or_default().entry(topic).or_default().insert(*number);
         }
     }
     leaders

@@ -1,23 +1,23 @@
 //! Extracts the brokers and topics from the metadata.
 
 use config::{BrokerConfig, TopicConfig};
-use diagnostics::{Layout, PartitionLayout, TopicLayout};
-use metadata::{ConfigResource, Image, Partition, Topic};
+use diagnostics::{Layout, PartitionLayout, TopicLayout, WitnessRole};
+use metadata::{Image, Partition, Topic};
 use quorum::CommittedImage;
 
 use crate::node::internal_topics::is_internal;
-use crate::node::overrides_in;
+use crate::node::topic_settings;
 use crate::partitions::in_sync_min;
 
 pub(super) fn of(committed: &CommittedImage, config: &BrokerConfig) -> Layout {
     let image = &committed.image;
-    let settings =
-        |topic: &Topic| TopicConfig::resolve(config, &overrides_in(committed, &ConfigResource::topic(&*topic.name)));
-    let ids = image.cluster.brokers().map(|known| known.broker_id);
+    let settings = |topic: &Topic| topic_settings(committed, config, &topic.name);
+    let ids = image.cluster.brokers_and_witness().map(|known| known.broker_id);
     let brokers: Vec<_> = ids.map(|id| (id, image.cluster.is_active(id))).collect();
     let is_active = |id: i32| brokers.binary_search(&(id, true)).is_ok();
     let topics = image.topics.iter().map(|topic| of_topic(image, topic, &settings(topic), &is_active)).collect();
-    Layout { brokers, topics, ..Layout::default() }
+    let (witness, is_taken_over) = (image.cluster.witness(), image.features.is_taken_over());
+    Layout { brokers, witness, is_taken_over, topics, ..Layout::default() }
 }
 
 fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &impl Fn(i32) -> bool) -> TopicLayout {
@@ -27,12 +27,18 @@ fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &im
         let replicas = || expected_replicas(partition);
         let is_in_sync = |id: &i32| partition.isr.contains(id) && is_active(*id);
         absent_replicas.extend(replicas().filter(|id| !is_in_sync(id)).map(|id| (number, id)));
-        in_sync_replicas.extend(replicas().filter(is_in_sync).map(|id| (number, id)));
+        in_sync_replicas.extend(replicas().chain(partition.witness()).filter(is_in_sync).map(|id| (number, id)));
         // A partition with a single replica keeps its leader while the broker is away.
-        let leader = Some(partition.leader).filter(|id| is_active(*id));
+        let leader = partition.leading_broker().filter(|id| is_active(*id));
+        let witness = image.cluster.witness().and_then(|id| match is_in_sync(&id) {
+            true if partition.leader == id => Some(WitnessRole::Leads),
+            true => Some(WitnessRole::InSync),
+            false => (in_sync_min(settings, partition) == 2).then_some(WitnessRole::Standby),
+        });
         partitions.push(PartitionLayout {
             partition: number,
             leader,
+            witness,
             in_sync_min: in_sync_min(settings, partition).try_into().unwrap_or(u16::MAX),
             is_lost: leader.is_none() && controller::empty_leader(image, partition).is_some(),
             replicas: replicas().count().try_into().unwrap_or(u16::MAX),

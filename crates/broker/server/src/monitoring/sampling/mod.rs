@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub(crate) use groups::of_member;
-pub(crate) use reading::Start;
+pub(crate) use reading::{Start, witness_disk};
 pub(crate) use round::{answer_positions, answer_reading};
 
 use crate::Broker;
@@ -175,6 +175,12 @@ pub(crate) async fn fresh(broker: &Arc<Broker>) -> Option<Arc<Sample>> {
     start(broker);
     let sampler = &broker.monitoring.sampler;
     timeout(FRESH_WAIT_MAX, sampler.satisfying(sampler.demand())).await.ok()?
+}
+
+/// Like [`fresh`], but returns the previous sample after `wait_max`.
+pub(crate) async fn recent(broker: &Arc<Broker>, wait_max: Duration) -> Option<Arc<Sample>> {
+    drop(timeout(wait_max, fresh(broker)).await);
+    broker.monitoring.sampler.newest.get().map(|taken| taken.sample)
 }
 
 /// Returns the sample without the resources that a client may not describe.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use diagnostics::{
     Condition, Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, Reading, Retention,
-    TopicReading,
+    TopicReading, WitnessDisk,
 };
 use host::Clock;
 use protocol::ApiKey;
@@ -15,6 +15,7 @@ use storage::Log;
 use super::{by_size, groups};
 use crate::Broker;
 use crate::log_dirs::directories::ConfiguredDirectory;
+use crate::node::internal_topics::METADATA;
 use crate::partitions::Partition;
 
 /// The time at which a broker's counters began.
@@ -49,6 +50,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
         groups,
         is_loading_groups,
         delays: broker.meters.readers.delays(broker.node.host.clock.monotonic().as_secs()),
+        witness: witness_disk(broker),
         condition: Condition {
             has_hanging_disk: broker.node.health.has_hanging_disk.get(),
             is_isolated: broker.node.health.is_isolated.get(),
@@ -58,6 +60,19 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             faults: broker.partitions.faults(),
         },
     }
+}
+
+/// Returns `None` unless this node is a witness whose disk works.
+pub(crate) fn witness_disk(broker: &Broker) -> Option<WitnessDisk> {
+    let works = broker.node.is_witness() && !broker.node.health.has_hanging_disk.get();
+    let opened = broker.log_dirs.directories.online().next().filter(|_| works)?;
+    let logs = opened.dir.logs().into_iter().filter(|log| &*log.id().topic != METADATA);
+    let is_full = opened.is_full() || broker.partitions.replicas.is_full_witness();
+    Some(WitnessDisk {
+        partitions: opened.partition_count() as u64,
+        stored_bytes: logs.map(|log| log.size_bytes()).sum(),
+        room_bytes: if is_full { 0 } else { opened.dir.witness_room_bytes().ok()? },
+    })
 }
 
 fn leads_on_full_disk(broker: &Broker) -> bool {

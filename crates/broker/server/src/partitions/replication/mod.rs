@@ -128,6 +128,11 @@ impl Replicas {
         self.by_id.read().values().cloned().collect()
     }
 
+    /// Whether this node is a witness that had no room for the last records.
+    pub(crate) fn is_full_witness(&self) -> bool {
+        self.shared.witness.as_ref().is_some_and(Witness::is_full)
+    }
+
     /// Returns the bytes that this broker has sent and received under a throttle.
     pub(crate) fn throttled_bytes(&self) -> (u64, u64) {
         let sent = self.leader_quota.lock().copied_bytes();
@@ -216,7 +221,7 @@ async fn start_fetchers(node: &Arc<Node>, replicas: &Arc<Replicas>) {
 
 async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
     let interval = (node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
-    let mut earlier = BTreeMap::new();
+    let (mut earlier, mut outage) = (BTreeMap::new(), None);
     loop {
         tokio::time::sleep(interval).await;
         let mean_write_ms = |opened: &OpenDirectory| {
@@ -229,6 +234,9 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
         let all = replicas.all();
         replicas.shared.witness.iter().for_each(|witness| witness.note_partitions(all.len()));
         all.iter().for_each(|replica| replica.tick(&write_ms));
+        if std::mem::replace(&mut outage, witness::outage(node, &all)) != outage {
+            outage.iter().for_each(|outage| tracing::warn!("{outage}"));
+        }
         replicas.faults.update(node.id, &all, directories, node.host.clock.uptime_ms());
     }
 }

@@ -6,6 +6,7 @@ mod groups;
 mod outages;
 mod payloads;
 mod topics;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,6 +49,9 @@ struct Cluster {
     silent: BTreeSet<i32>,
     down: BTreeSet<i32>,
     contact: Contact,
+    /// Whether node 3 is a witness. It protects all topics but "loose".
+    has_witness: bool,
+    is_taken_over: bool,
     /// Replaces the result of each lookup.
     forced_lookup: Option<Lookup>,
     /// The answer of the coordinators for each producer.
@@ -72,6 +76,8 @@ impl Cluster {
             silent: BTreeSet::new(),
             down: BTreeSet::new(),
             contact: Contact::default(),
+            has_witness: false,
+            is_taken_over: false,
             forced_lookup: None,
             transaction: None,
             positions: Vec::new(),
@@ -185,21 +191,36 @@ impl Cluster {
                 ..TopicLayout::default()
             };
             for (ModelPartition { leader, in_sync, .. }, partition) in topic.partitions.iter().zip(0..) {
-                layout.absent_replicas.extend((1..=3).filter(|id| !in_sync.contains(id)).map(|id| (partition, id)));
+                let (brokers, is_loose) = (if self.has_witness { 1..=2 } else { 1..=3 }, *name == "loose");
+                let role = match (leader, in_sync.contains(&3)) {
+                    (_, false) => WitnessRole::Standby,
+                    (Some(_), true) => WitnessRole::InSync,
+                    (None, true) => WitnessRole::Leads,
+                };
+                layout
+                    .absent_replicas
+                    .extend(brokers.clone().filter(|id| !in_sync.contains(id)).map(|id| (partition, id)));
                 layout.in_sync_replicas.extend(in_sync.iter().map(|id| (partition, *id)));
                 layout.partitions.push(PartitionLayout {
-                    in_sync_min: 2,
+                    in_sync_min: if is_loose { 1 } else { 2 },
                     partition,
                     leader: *leader,
-                    replicas: 3,
-                    in_sync: in_sync.len() as u16,
+                    replicas: *brokers.end() as u16,
+                    in_sync: in_sync.iter().filter(|id| brokers.contains(id)).count() as u16,
+                    witness: (self.has_witness && !is_loose).then_some(role),
                     is_lost: in_sync.is_empty(),
                 });
             }
             layout
         };
         let brokers = (1..=3).map(|id| (id, !self.down.contains(&id))).collect();
-        Layout { brokers, topics: self.topics.iter().map(topic).collect(), contact: self.contact.clone() }
+        Layout {
+            brokers,
+            topics: self.topics.iter().map(topic).collect(),
+            contact: self.contact.clone(),
+            witness: self.has_witness.then_some(3),
+            is_taken_over: self.is_taken_over,
+        }
     }
 
     fn reading(&self, id: i32) -> Reading {

@@ -4,7 +4,7 @@ use super::*;
 use crate::advice::{NodeState, StatusReport};
 
 /// Returns a quorum of these voters, led by the first.
-fn active(voters: &[(i32, bool)]) -> Quorum {
+pub(super) fn active(voters: &[(i32, bool)]) -> Quorum {
     let voter = |&(id, is_up_to_date): &(i32, bool)| Controller { id, is_leader: id == voters[0].0, is_up_to_date };
     Quorum::Active(voters.iter().map(voter).collect())
 }
@@ -15,12 +15,12 @@ fn healthy() -> Cluster {
     cluster
 }
 
-fn report(sample: &Sample) -> StatusReport {
+pub(super) fn report(sample: &Sample) -> StatusReport {
     sample.status_report(&["-b".to_owned(), "host:1".to_owned()], |_| None).unwrap()
 }
 
 /// Returns all texts of the only problem.
-fn text(sample: &Sample) -> String {
+pub(super) fn text(sample: &Sample) -> String {
     let [problem] = &report(sample).problems[..] else { panic!("{:?}", sample.problems) };
     let steps = problem.steps.iter().flat_map(|step| [Some(step.text.clone()), step.command.clone()]).flatten();
     let sentences: Vec<_> = problem.evidence.iter().cloned().chain(steps).collect();

@@ -1,0 +1,121 @@
+//! The witness of a cluster with two brokers: its state, its room and its problems.
+
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::topic::known_sum;
+use crate::{Broker, BrokerState, HOUR_MS, Partition, Problem, Sample, Topic};
+
+/// The node that stores new messages while only one broker is in sync.
+#[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
+pub struct Witness {
+    /// The node id.
+    pub id: i32,
+    /// Whether it works.
+    pub state: WitnessState,
+    /// `None` if the witness did not answer, or if the viewer may not describe the cluster.
+    pub disk: Option<WitnessDisk>,
+    /// The time in which the protected partitions would fill the room at their current rate. `None` if that rate is 0 or unknown.
+    pub lasts_ms: Option<i64>,
+    #[serde(skip)]
+    pub(crate) node: Broker,
+}
+
+/// The state of a witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WitnessState {
+    /// It only votes.
+    Idle,
+    /// It has messages that a broker lacks.
+    Storing,
+    /// It votes and keeps its messages, but accepts no new ones.
+    Full,
+    /// It accepts connections, but has sent no figures.
+    Silent,
+    /// It is fenced, accepts no connection, or has no working disk.
+    Away,
+}
+
+/// The log directory of a witness.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct WitnessDisk {
+    /// The number of partitions with a log.
+    pub partitions: u64,
+    /// The size of these logs.
+    pub stored_bytes: u64,
+    /// The space for further messages. 0 if the last ones did not fit.
+    pub room_bytes: u64,
+}
+
+/// The task of the witness in a partition that it protects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum WitnessRole {
+    /// It is not in sync, and joins when only one broker is.
+    Standby,
+    /// It counts for `min.insync.replicas`.
+    InSync,
+    /// No broker is in sync, so clients have no leader.
+    Leads,
+}
+
+impl Witness {
+    /// `sample` needs its topics and its contact.
+    pub(crate) fn of(node: Broker, disk: Option<WitnessDisk>, sample: &Sample) -> Witness {
+        let state = match (node.state, disk) {
+            (BrokerState::Silent, _) if !sample.contact.unreachable.contains(&node.id) => WitnessState::Silent,
+            (BrokerState::Running, Some(WitnessDisk { room_bytes: 0, .. })) => WitnessState::Full,
+            (BrokerState::Running, Some(WitnessDisk { partitions: 0, .. })) => WitnessState::Idle,
+            (BrokerState::Running, Some(_)) => WitnessState::Storing,
+            _ => WitnessState::Away,
+        };
+        let rate = known_sum(sample.protected().map(|it| Some(it.traffic?.produced_bytes_per_second)));
+        let lasts = |(disk, rate): (WitnessDisk, f64)| (disk.room_bytes as f64 * 1e3 / rate) as i64;
+        Witness { id: node.id, state, disk, lasts_ms: disk.zip(rate.filter(|rate| *rate > 0.0)).map(lasts), node }
+    }
+}
+
+impl WitnessState {
+    /// Whether the witness is known to accept no messages.
+    pub fn is_unusable(self) -> bool {
+        matches!(self, WitnessState::Full | WitnessState::Away)
+    }
+}
+
+impl Sample {
+    fn protected(&self) -> impl Iterator<Item = &Partition> {
+        self.topics.iter().flat_map(|topic| &topic.partitions).filter(|partition| partition.witness.is_some())
+    }
+
+    /// Returns the topics with a partition that no witness protects.
+    pub fn unprotected_topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
+        self.topics.iter().filter(|topic| topic.partitions.iter().any(|partition| partition.witness.is_none()))
+    }
+
+    /// Returns the number of partitions in which the witness has this role.
+    pub fn witnessed(&self, role: WitnessRole) -> usize {
+        self.protected().filter(|partition| partition.witness == Some(role)).count()
+    }
+
+    /// Returns the number of partitions that accept acks=all only with the witness.
+    pub(crate) fn needing_witness(&self) -> usize {
+        self.protected().filter(|partition| partition.in_sync < partition.in_sync_min).count()
+    }
+
+    pub(crate) fn has_unusable_witness(&self) -> bool {
+        self.witness.as_ref().is_some_and(|witness| witness.state.is_unusable())
+    }
+
+    pub(crate) fn witness_problem(&self) -> Option<Problem> {
+        let &Witness { id: witness, state, lasts_ms, .. } = self.witness.as_ref()?;
+        let partitions = self.needing_witness();
+        Some(match state {
+            WitnessState::Away => Problem::WitnessAway { witness, partitions },
+            WitnessState::Full => Problem::WitnessFull { witness, partitions },
+            _ => Problem::WitnessFills { witness, partitions, in_ms: lasts_ms.filter(|ms| *ms < HOUR_MS)? },
+        })
+    }
+}
