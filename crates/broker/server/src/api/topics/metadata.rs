@@ -129,6 +129,7 @@ fn refused(request: &MetadataRequest, error: ErrorCode) -> MetadataResponse {
     }
 }
 
+/// If all brokers are fenced, this one lists itself. After an empty list, librdkafka forgets all brokers and may never connect again.
 fn brokers(broker: &Broker, call: &Call, image: &Image) -> Vec<MetadataResponseBroker> {
     let described = |registered: &Arc<RegisterBrokerRecord>| {
         let endpoint = broker.node.endpoint_of(registered, call.peer.listener)?;
@@ -139,7 +140,9 @@ fn brokers(broker: &Broker, call: &Call, image: &Image) -> Vec<MetadataResponseB
             rack: registered.rack.clone(),
         })
     };
-    image.cluster.brokers().filter(|known| !known.fenced).filter_map(described).collect()
+    let last_resort = image.cluster.brokers().all(|known| known.fenced).then_some(broker.node.id);
+    let listed = image.cluster.brokers().filter(|known| !known.fenced || last_resort == Some(known.broker_id));
+    listed.filter_map(described).collect()
 }
 
 /// A metadata image and the request for which it is described.
