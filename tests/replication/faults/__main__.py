@@ -1,7 +1,7 @@
 """Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
-    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed or early-coordinator.
-                                    By default, upgrade and the last two do not run
+    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed, early-coordinator, witness or
+                                    witness-transactions. By default, upgrade and the last four do not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
@@ -15,9 +15,9 @@ import sys
 import tempfile
 
 from tests.harness.checks import Failure
-from tests.harness.clusters import Cluster
+from tests.harness.clusters import WITH_WITNESS, Cluster
 from tests.harness.suite import NIGHTLY, Suite, selected
-from tests.replication.faults import early_coordinators, moving, nemesis, rolling, swapping, transactional
+from tests.replication.faults import early_coordinators, moving, nemesis, rolling, swapping, transactional, witnessing
 from tests.replication.faults.chain import Chain
 from tests.replication.faults.disks import Disk
 from tests.replication.faults.network import Network
@@ -94,6 +94,16 @@ def transactions(suite, home):
     inject_faults(suite, "transactions", workload, transactional.TransactionalNemesis)
 
 
+def witness(suite, home):
+    cluster = Cluster(home, WITH_WITNESS, ["yeoul"] * 3, nemesis.PROPERTIES)
+    inject_faults(suite, "witness", Workload(cluster, nemesis.MEMBERS, nemesis.SETTINGS), witnessing.WitnessNemesis)
+
+
+def witness_transactions(suite, home):
+    workload = transactional.TransactionalWorkload(Cluster(home, WITH_WITNESS, ["yeoul"] * 3, transactional.PROPERTIES))
+    inject_faults(suite, "witness-transactions", workload, witnessing.TransactionalWitnessNemesis)
+
+
 def chain(suite, home):
     groups = Chain(Cluster(home, properties=transactional.PROPERTIES), SEED)
     steps = {
@@ -120,8 +130,8 @@ def early_coordinator(suite, home):
 
 PARTS = {
     "restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain,
-    "mixed": mixed, "early-coordinator": early_coordinator}
-BY_NAME = ["upgrade", "mixed", "early-coordinator"]
+    "mixed": mixed, "early-coordinator": early_coordinator, "witness": witness, "witness-transactions": witness_transactions}
+BY_NAME = ["upgrade", "mixed", "early-coordinator", "witness", "witness-transactions"]
 
 
 def main():

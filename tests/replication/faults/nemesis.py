@@ -65,10 +65,10 @@ class Nemesis:
         """Lets a fault last for a random time, in which the cluster may be unavailable."""
         time.sleep(self.dice.uniform(*seconds))
 
-    def wait_for_failover(self, victim, witness, *topics):
+    def wait_for_failover(self, victim, observer, *topics):
         """The other nodes must take over the topics, by default all topics, and acknowledge records."""
         def is_replaced():
-            partitions = witness.partitions(*topics)
+            partitions = observer.partitions(*topics)
             return partitions and not any(victim.id in partition.isr for partition in partitions.values())
         self.cluster.until(is_replaced, f"node {victim.id} leaves every ISR")
         self.workload.wait_for_writes()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,7 +36,7 @@ func (c *client) connect(options ...kgo.Opt) (*kgo.Client, error) {
 
 func (c *client) options(more ...kgo.Opt) []kgo.Opt {
 	more = append(more, securityOptions(lines.ReadSecurity())...)
-	return append(more, kgo.SeedBrokers(c.bootstrap), kgo.ClientID("franz-go"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	return append(more, kgo.SeedBrokers(strings.Split(c.bootstrap, ",")...), kgo.ClientID("franz-go"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 }
 
 func securityOptions(security lines.Security) (options []kgo.Opt) {
