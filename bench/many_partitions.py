@@ -30,8 +30,9 @@ PRODUCED = struct.Struct(">ih16x")
 class Producer:
     """An idempotent producer. It encodes its own requests, because the codec of the tests would take longer than the brokers."""
 
-    def __init__(self, cluster, partitions_per_topic):
+    def __init__(self, cluster, partitions_per_topic, assignment=ASSIGNMENT):
         self.cluster, self.indexes, self.sequences = cluster, range(partitions_per_topic), itertools.count()
+        self.assignment = assignment
 
     def write_to_all(self):
         """Sends a record to each partition, until a leader acknowledges it."""
@@ -41,7 +42,7 @@ class Producer:
         def is_done():
             nodes = self.cluster.running_brokers()
             is_search = next(attempts) % ATTEMPTS_PER_SEARCH == 0
-            requests = [produce_request(pending if is_search else led_by(node, nodes, pending), records) for node in nodes]
+            requests = [produce_request(pending if is_search else led_by(node, nodes, pending, self.assignment), records) for node in nodes]
             for response in pool.map(lambda node, request: ask(node.port, request, SECONDS_MAX), nodes, requests):
                 for topic, indexes in acknowledged(response):
                     pending[topic] -= indexes
@@ -50,10 +51,10 @@ class Producer:
             wait_until(is_done, SECONDS_MAX, "all partitions acknowledge a record", pause=0.05)
 
 
-def led_by(node, running, pending):
+def led_by(node, running, pending, assignment):
     """Returns the partitions whose first running replica is on this node."""
     ids = {other.id for other in running}
-    leads = [next(filter(ids.__contains__, replicas)) == node.id for replicas in ASSIGNMENT]
+    leads = [next(filter(ids.__contains__, replicas)) == node.id for replicas in assignment]
     return {topic: [index for index in indexes if leads[index % len(leads)]] for topic, indexes in pending.items()}
 
 
@@ -91,7 +92,7 @@ def run(make, scale):
 
 
 def create(cluster, producer):
-    assignments = [{"partition_index": index, "broker_ids": ids} for index, ids in zip(producer.indexes, itertools.cycle(ASSIGNMENT))]
+    assignments = [{"partition_index": index, "broker_ids": ids} for index, ids in zip(producer.indexes, itertools.cycle(producer.assignment))]
     for name in TOPICS:
         topic = {"name": name, "num_partitions": -1, "replication_factor": -1, "assignments": assignments}
         (result,) = cluster[1].ask("CreateTopics", 7, {"topics": [topic]}, seconds=SECONDS_MAX)["topics"]
@@ -125,4 +126,4 @@ def restore_leaders(node):
     """Requests preferred elections. Returns whether all replicas are in sync and each first replica leads."""
     node.ask("ElectLeaders", 2, {"topic_partitions": None})
     rows = [row for topic in node.ask("Metadata", 12, {"topics": None})["topics"] for row in topic["partitions"]]
-    return all(len(row["isr_nodes"]) == 3 and row["leader_id"] == row["replica_nodes"][0] for row in rows)
+    return all(len(row["isr_nodes"]) == len(row["replica_nodes"]) and row["leader_id"] == row["replica_nodes"][0] for row in rows)
