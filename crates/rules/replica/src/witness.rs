@@ -51,9 +51,10 @@ pub struct Witnessed {
 }
 
 impl Witnessed {
-    /// Rule 5. Within a leader epoch, an earlier fetch can still bring the witness into the ISR.
+    /// Rule 5. Within a leader epoch, an earlier fetch can still bring the witness into the ISR. While no broker is in sync, even a
+    /// damaged log can have the last copy of some records.
     pub fn keeps_log(self) -> bool {
-        self.is_electable || self.has_begun
+        self.is_electable || self.has_begun || self.brokers_in_sync == 0
     }
 
     /// Rule 4: whether the witness follows or leads. It starts with an empty log unless it [keeps](Witnessed::keeps_log) one.

@@ -16,7 +16,7 @@ use crate::journal::{EntryKind, ReadEntry};
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     /// The offset to which the log was truncated.
-    pub(super) truncated_to: Option<i64>,
+    pub(crate) truncated_to: Option<i64>,
     /// The new log start offset.
     start: Option<i64>,
     /// All records were removed, and the log started again at this offset.

@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::Log;
-use crate::journal::{Entry, EntryKind, Lsn};
+use crate::journal::{EntryKind, Lsn};
 use crate::retention::requested_start;
 use crate::{DeletionError, StorageError};
 
@@ -56,15 +54,7 @@ impl Log {
         if self.log_start_offset() >= offset {
             return Ok(None);
         }
-        let entry = Entry {
-            kind: EntryKind::Start,
-            owner: self.clone(),
-            offset,
-            end_offset: i64::MIN,
-            leader_epoch: -1,
-            records: Bytes::new(),
-        };
-        writer.last_start = Some(self.context.journal.submit(entry)?);
+        writer.last_start = Some(self.context.journal.submit(self.entry(EntryKind::Start, offset))?);
         Ok(writer.last_start)
     }
 

@@ -76,14 +76,7 @@ impl Truncation {
 
     /// Returns the journal entries. A new log start offset after a truncation to 0 means that the log was restarted there.
     pub(crate) fn entries(&self) -> impl Iterator<Item = Entry> {
-        let entry = |kind, offset| Entry {
-            kind,
-            owner: self.log.clone(),
-            offset,
-            end_offset: i64::MIN,
-            leader_epoch: -1,
-            records: Bytes::new(),
-        };
+        let entry = |kind, offset| self.log.entry(kind, offset);
         let start = self.restarts.then(|| entry(EntryKind::Start, self.offset));
         std::iter::once(entry(EntryKind::Truncate, self.kept_end())).chain(start)
     }
@@ -112,6 +105,11 @@ impl Truncation {
 }
 
 impl Log {
+    /// Creates a journal entry without records.
+    pub(crate) fn entry(self: &Arc<Self>, kind: EntryKind, offset: i64) -> Entry {
+        Entry { kind, owner: self.clone(), offset, end_offset: i64::MIN, leader_epoch: -1, records: Bytes::new() }
+    }
+
     /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset is within a batch,
     /// removes the whole batch. Also removes a gap before the offset.
     ///
@@ -152,6 +150,10 @@ impl Log {
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
         let begun = self.begin(&mut writer, offset, true)?;
+        if self.must_use_journal() {
+            // The journal can hold the deletion of an earlier log of this partition. Recovery would apply it to this empty log.
+            self.context.journal.submit(self.entry(EntryKind::Create, 0))?;
+        }
         drop(writer);
         Ok(self.context.finish_truncations(vec![begun])?)
     }

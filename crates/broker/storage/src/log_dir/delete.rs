@@ -11,12 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::LogDir;
 use super::futures::copied_partition;
 use super::open::Logs;
-use crate::journal::{Entry, EntryKind, Lsn};
+use crate::files::names;
+use crate::journal::{EntryKind, Lsn};
 use crate::log::Log;
 use crate::{StorageError, TopicIdPartition, TopicPartition};
 
@@ -172,7 +171,7 @@ impl LogDir {
         let mut last = Lsn(0);
         deleted.iter().for_each(|log| log.begin_deletion());
         for log in deleted {
-            last = last.max(self.context.journal.submit(entry(EntryKind::Delete, log))?);
+            last = last.max(self.context.journal.submit(log.entry(EntryKind::Delete, 0))?);
         }
         self.context.last_deletion.fetch_max(last.0, Ordering::AcqRel);
         self.context.journal.wait_durable(last)
@@ -239,11 +238,6 @@ impl LogDir {
     }
 }
 
-/// Creates a journal entry that concerns a whole log.
-pub(super) fn entry(kind: EntryKind, log: &Arc<Log>) -> Entry {
-    Entry { kind, owner: log.clone(), offset: 0, end_offset: i64::MIN, leader_epoch: -1, records: Bytes::new() }
-}
-
 /// Returns `TOPIC-P.<32 hexadecimal digits>` and the suffix. Truncates the topic if the name is too long.
 pub(super) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf {
     let name = dir.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
@@ -259,6 +253,12 @@ pub(super) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf 
 /// Returns whether the directory belongs to a deleted log.
 pub(super) fn is_deleted(name: &str) -> bool {
     name.ends_with(DELETED)
+}
+
+/// Returns the partition of the note of a deletion.
+pub(super) fn noted_partition(name: &str) -> Option<TopicPartition> {
+    let (topic, number) = names::partition_in(name.strip_suffix(NOTE)?.rsplit_once('.')?.0)?;
+    Some(TopicPartition::new(topic, number))
 }
 
 /// Returns whether the directory is the note of a deletion.

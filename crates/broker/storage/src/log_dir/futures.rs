@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LogDir;
-use super::delete::{DELETED, entry, unique_name};
+use super::delete::{DELETED, unique_name};
 use crate::files::partition_metadata;
 use crate::journal::EntryKind;
 use crate::log::{Log, LogConfig, LogFiles, Replay};
@@ -54,7 +54,7 @@ impl LogDir {
         let log = Log::create(self.context.clone(), id.clone(), dir, config, start_offset);
         // The journal may still hold the deletion of an earlier log of this partition. Recovery would apply it to a directory that
         // already has its final name.
-        let created = self.context.journal.submit(entry(EntryKind::Create, &log))?;
+        let created = self.context.journal.submit(log.entry(EntryKind::Create, 0))?;
         self.context.journal.wait_durable(created)?;
         let disk = &*self.context.host.disk;
         let renamed = disk.rename(&unfinished, log.dir()).and_then(|()| disk.sync_dir(&self.context.dir));

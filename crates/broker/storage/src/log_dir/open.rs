@@ -136,7 +136,7 @@ impl LogDir {
             // The next start would delete a new log of the same partition, unless the journal has its records.
             self.context.last_deletion.store(self.context.journal.durable().0, Ordering::Release);
         }
-        let journaled = replays.unfinished_logs();
+        let (journaled, cuts) = (replays.unfinished_logs(), replays.cuts(entries));
         let mut opening = Opening {
             clean: end.clean,
             journaled,
@@ -170,7 +170,7 @@ impl LogDir {
             self.context.work.checkpoint_is_due();
         }
         let high_watermarks = self.load_offsets(offset_checkpoint::HIGH_WATERMARK)?;
-        self.verify_broker_epoch([&opening.recovery_points, &high_watermarks])?;
+        self.verify_broker_epoch([&opening.recovery_points, &high_watermarks], &cuts)?;
         opening.report.broker_epoch.take_if(|epoch| *epoch != self.broker_epoch());
         self.context.note_high_watermarks(high_watermarks);
         self.context.lower_high_watermarks()?;
@@ -601,6 +601,15 @@ impl Replays {
             .copied()
             .find(|id| partition_metadata::differing_bytes(*id, stored) == 1)
             .unwrap_or(stored)
+    }
+
+    /// Returns the offsets to which the broker has just truncated logs, and 0 for the logs that it has deleted.
+    fn cuts(&self, entries: &[DirEntry]) -> Offsets {
+        let cut = |replay: &Replay| if replay.deleted { Some(0) } else { replay.truncated_to };
+        let journaled = self.by_log.iter().filter_map(|(id, replay)| Some((id.topic_partition(), cut(replay)?)));
+        // A full disk keeps a deletion out of the journal.
+        let noted = entries.iter().filter_map(|entry| Some((delete::noted_partition(&entry.name)?, 0)));
+        journaled.chain(noted).collect()
     }
 
     /// Returns the logs whose files lack changes that are in the journal.

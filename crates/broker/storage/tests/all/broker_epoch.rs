@@ -71,6 +71,41 @@ fn after_acknowledgements_from_memory_only_a_clean_shutdown_keeps_the_epoch() {
     assert_eq!(epoch_on(&closed), 8);
 }
 
+/// The broker would lose its eligibility in all partitions, and a witness would discard their second copies.
+#[sim::test]
+fn the_epoch_survives_a_power_failure_at_any_step_of_a_deletion_or_a_truncation() {
+    for (step, kind) in (0..40).flat_map(|step| (0..3).map(move |kind| (step, kind))) {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        store(&dir, 7);
+        let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+        (0..3).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        dir.checkpoint().and_then(|()| dir.store_high_watermarks()).unwrap();
+        log.become_follower(99).unwrap();
+        disk.cut_power_after(step, 0);
+        match kind {
+            0 => drop(dir.delete_log(&log.id().topic_partition())),
+            1 => drop(log.truncate(1, 99)),
+            _ => drop(log.restart_at(1, 99)),
+        }
+        disk.lose_power(&SeededRandom::new(step));
+        drop((dir, log));
+        assert_eq!([epoch_on(&disk), epoch_on(&disk)], [7, 7], "step {step} of change {kind}");
+    }
+}
+
+#[sim::test]
+fn an_empty_log_keeps_its_start_although_the_journal_has_the_deletion_of_its_predecessor() {
+    let disk = crashed(|dir| {
+        let create = || dir.create_log(&id("t", 0), small_segments()).unwrap();
+        dir.delete_log(&create().id().topic_partition()).unwrap();
+        create().become_follower(1).unwrap();
+        create().restart_at(50, 1).unwrap();
+    });
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert_eq!((dir.broker_epoch(), dir.logs().first().map(|log| log.log_end_offset())), (7, Some(50)));
+}
+
 #[sim::test]
 fn the_epoch_is_lost_with_the_journal_also_for_later_starts() {
     let disk = crashed(|_| {});
