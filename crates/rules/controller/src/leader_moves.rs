@@ -104,7 +104,8 @@ fn successor(
         MoveReason::LacksRecords => others.find(|id| *id == sender && old.has_committed_records(sender)),
         _ if !old.replicas.contains(&sender) => None,
         MoveReason::Unreachable => {
-            let can_commit = others.clone().count() >= rules.min_insync_replicas().min(old.replicas.len());
+            let min_isr = rules.min_insync_replicas().min(old.replicas.len());
+            let can_commit = others.clone().filter(|id| old.replicas.contains(id) || min_isr == 2).count() >= min_isr;
             others.find(|id| *id == sender && old.elr.contains(id) && old.isr.len() == 1 && can_commit)
         }
         MoveReason::Unfit => {

@@ -73,6 +73,11 @@ impl Follower {
         common_end < high_watermark || log.after_history().is_some_and(|first| common_end <= first.offset)
     }
 
+    /// Whether the first answer shows that the leader has deleted all offsets of this log, and their leader epochs too.
+    pub(crate) fn cannot_compare(&self, log: &LogOffsets, answer: FetchAnswer) -> bool {
+        self.leader_log_start < 0 && matches!(answer, FetchAnswer::Records { log_start, .. } if log_start == log.end)
+    }
+
     /// Whether the follower keeps the committed records that its leader lacks.
     pub(crate) fn keeps_records(&mut self, now_ms: i64, is_electable: bool, has_elr: bool) -> bool {
         let has_time = now_ms - *self.keeps_since_ms.get_or_insert(now_ms) < KEEP_MAX_MS;
@@ -175,7 +180,7 @@ impl Follower {
     }
 
     /// Lets an empty log start where the leader's log starts.
-    fn follow_start(&mut self, log: &LogOffsets, log_start: i64) -> Option<Effect> {
+    pub(crate) fn follow_start(&mut self, log: &LogOffsets, log_start: i64) -> Option<Effect> {
         self.knows_start = true;
         let is_there = (log.start, log.end) == (log_start, log_start);
         if is_there { self.continue_fetching(log, false) } else { Some(self.start_again_at(log_start)) }

@@ -206,7 +206,11 @@ impl Leader {
         let belongs = |follower: &RemoteReplica| match is_member(follower) {
             true => !remove_lagging || !lags(follower),
             // Committed records of earlier epochs may lie above the high watermark that a new leader knows.
-            false => follower.can_join(high_watermark.max(self.epoch_start)) && !lags(follower),
+            false => {
+                follower.can_join(high_watermark.max(self.epoch_start))
+                    && !lags(follower)
+                    && !self.must_delete(follower, now)
+            }
         };
         let has_broker = self.followers.iter().any(|follower| !self.is_witness(follower) && belongs(follower));
         let caught_up =
@@ -221,6 +225,13 @@ impl Leader {
         let is_current = wanted.clone().eq(self.in_sync_followers().map(RemoteReplica::as_isr_member));
         let leader = IsrMember { broker_id: self.broker_id, broker_epoch: -1 };
         (self.isr.can_propose() && !is_current).then(|| std::iter::once(leader).chain(wanted).collect())
+    }
+
+    /// Whether a follower must first adopt the log start offset. After a witness, it would lead at once and serve deleted records. And if
+    /// the leader has deleted all its records, no epoch shows whether they diverge.
+    fn must_delete(&self, follower: &RemoteReplica, now: Now) -> bool {
+        let start = Some(now.log.start);
+        follower.log_start() < start && (self.witness == Some(self.broker_id) || follower.end_offset() == start)
     }
 
     /// Whether the proposed ISR contains the witness, or a former one.

@@ -309,6 +309,10 @@ impl Replica {
             }
             return;
         }
+        if !self.is_electable && self.high_watermark < now.log.end && follower.cannot_compare(&now.log, answer) {
+            // The state of its producers would take their retries for duplicates of records that the partition never had.
+            return self.effects.extend(follower.follow_start(&now.log, now.log.end));
+        }
         if let FetchAnswer::Records { empty, high_watermark, .. } = answer {
             let has_caught_up = self.is_in_sync || (empty && now.log.end >= high_watermark);
             let copy = if empty { self.new_copy } else { NewCopy::answered(self.new_copy, now) };

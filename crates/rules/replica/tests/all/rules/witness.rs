@@ -154,3 +154,23 @@ fn a_broker_can_join_after_the_leader_has_proposed_a_witness_that_is_no_longer_r
         assert_eq!(proposal(&mut leader).1, [1, 2]);
     }
 }
+
+#[test]
+fn a_broker_adopts_the_log_start_before_it_replaces_the_witness_or_if_all_its_records_are_deleted() {
+    for (leader, start) in [(3, 4), (1, 10)] {
+        let mut leader = node(leader, &PartitionState { leader: Some(leader), ..witnessed(&[leader], &[]) });
+        let now = Now { uptime_ms: 1, log: log(start, 10, 10) };
+        fetched(&mut leader, now, fetch_at(2, 0, 10, Some(5))).unwrap();
+        assert_eq!(effects(&mut leader), []);
+        fetched(&mut leader, now, fetch_at(2, start, 10, Some(5))).unwrap();
+        assert!(proposal(&mut leader).1.contains(&2));
+    }
+}
+
+#[test]
+fn a_broker_forgets_uncommitted_records_that_the_leader_cannot_compare() {
+    let mut broker = node(2, &witnessed(&[1, 3], &[]));
+    let answer = FetchAnswer::Records { empty: true, high_watermark: 10, log_start: 10 };
+    broker.fetch_answered(now(1, 10), &fetch(2, 10).position, answer);
+    assert_eq!(effects(&mut broker)[1..], [Effect::StartAgainAt { offset: 10, leader_epoch: 5 }]);
+}
