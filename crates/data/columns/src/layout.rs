@@ -288,10 +288,10 @@ impl<'a> Scope<'a> {
     }
 
     fn layout(&self, mut fields: Vec<(&str, &Node)>, is_top_level: bool) -> Layout {
-        let pinned = self.pinned(&fields);
         // A spelling that has only been null renames no column.
         let used = Spellings::of(fields.iter().filter(|(_, node)| node.values.has(KINDS)).map(|(name, _)| *name));
-        fields.retain(|(name, node)| node.values.has(KINDS) || used.count(name) == 0 || pinned.contains(name));
+        fields.retain(|(name, node)| node.values.has(KINDS) || used.count(name) == 0);
+        let pinned = self.pinned(&fields);
         let (spellings, mut layout) = (Spellings::of(fields.iter().map(|(name, _)| *name)), Layout::default());
         for (field, node) in fields {
             match self.enter(field, spellings.count(field) == 1).kind(node) {

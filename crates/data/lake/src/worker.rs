@@ -255,7 +255,8 @@ impl Worker {
     async fn write(&mut self) -> Result<()> {
         let mut tables = Tables::open(self.shared.clone(), &self.topic).await?;
         let settings = self.control.borrow().settings.clone();
-        if !tables.upgrade(&settings, || self.control.borrow().is_stopping).await? {
+        let must_stop = || matches!(*self.control.borrow(), Control { is_stopping: true, is_retired: false, .. });
+        if !tables.upgrade(&settings, must_stop).await? {
             return Ok(());
         }
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));

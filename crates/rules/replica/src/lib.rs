@@ -50,7 +50,7 @@
 //! disk. The high watermark is the smallest end on disk of the leader and all in-sync replicas. It rises only while the ISR has
 //! `min.insync.replicas` members (KIP-966), so a replica that leaves a smaller ISR has all committed records and may lead later.
 //!
-//! The leader counts a replica as in sync as soon as it proposes it to the controller (KIP-497), and until the controller has removed it.
+//! The leader counts a replica as in sync as soon as it proposes it to the controller (KIP-497), and until the metadata shows its removal.
 //!
 //! # Truncation below the high watermark
 //! A leader lacks committed records after an unclean election, or if its disk has lost them, for example by a restored snapshot. An eligible

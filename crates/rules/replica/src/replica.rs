@@ -251,6 +251,8 @@ impl Replica {
         let awaited = leader.isr.awaits(request);
         match answer {
             Ok(altered) if altered.leader_epoch != self.leader_epoch => {}
+            // The controller may know a higher minimum, and keep the removed replica eligible. Only the metadata has both changes.
+            Ok(altered) if leader.isr.committed().iter().any(|id| !altered.isr.contains(id)) => {}
             Ok(altered) if altered.partition_epoch > self.partition_epoch => {
                 self.partition_epoch = altered.partition_epoch;
                 leader.isr = Isr::new(altered.isr);

@@ -20,9 +20,7 @@ use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
 use crate::membership::assignments::{self, Event};
 use crate::membership::heartbeats::Heartbeats;
-use crate::membership::{
-    active_controller, addresses, health, registration, second_quorum, single_node, stored_epoch, voters,
-};
+use crate::membership::{active_controller, addresses, health, registration, second_quorum, single_node, voters};
 use crate::monitoring::http;
 use crate::monitoring::sampling;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
@@ -136,10 +134,6 @@ impl Server {
         if roles.broker && !roles.witness && self.is_single_node().await? {
             // No other broker can register meanwhile, because the controller listeners are not served yet.
             single_node::register(node, directories, &request(), &listeners.advertised_controllers).await?;
-        } else {
-            // The markers of the clean shutdown are gone, and the wait for the quorum can be long.
-            let directories = Arc::clone(directories);
-            let _ = quorum::spawn_blocking(move || stored_epoch::store(&directories)).await;
         }
         self.membership_tasks
             .spawn(voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir)));

@@ -48,8 +48,6 @@ impl Takeover<'_> {
 
     async fn take_over(&self) -> Result<(), StartError> {
         let Assembly { host, config, directories, .. } = self.0;
-        // The markers of the clean shutdown are gone, and the broker must stay eligible after a crash.
-        stored_epoch::store(directories);
         let metadata = directories.metadata();
         let survivor = Survivor::load(host.clone(), &metadata.dir, QuorumSettings::of(config, metadata.id))?;
         if survivor.voters == [config.node.id] && survivor.image().features.is_taken_over() {

@@ -28,13 +28,8 @@ pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image:
     let Some(own) = incarnation.registration(image) else { return };
     directories.opened().for_each(|opened| opened.dir.set_broker_epoch(own.broker_epoch));
     if image.cluster.brokers_and_witness().nth(1).is_some() {
-        store(directories);
+        store_in_each(directories, LogDir::store_broker_epoch);
     }
-}
-
-/// Lets the epochs of the log directories survive a crash. Blocks on disk I/O.
-pub(crate) fn store(directories: &Directories) {
-    store_in_each(directories, LogDir::store_broker_epoch);
 }
 
 fn store_in_each(directories: &Directories, store: impl Fn(&LogDir) -> Result<(), StorageError>) {

@@ -16,7 +16,7 @@ use crate::journal::{EntryKind, ReadEntry};
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
     /// The offset to which the log was truncated.
-    pub(crate) truncated_to: Option<i64>,
+    pub(super) truncated_to: Option<i64>,
     /// The new log start offset.
     start: Option<i64>,
     /// All records were removed, and the log started again at this offset.
@@ -49,6 +49,11 @@ impl Replay {
     /// not renamed yet.
     pub(crate) fn is_empty(&self) -> bool {
         self.truncated_to.is_none() && self.start.is_none() && self.appends.is_empty()
+    }
+
+    /// Returns the least end of a log that the entries have truncated.
+    pub(crate) fn end_after_truncation(&self) -> Option<i64> {
+        self.end.map(|end| end.max(self.flushed_end))
     }
 
     /// Adds the next entry.

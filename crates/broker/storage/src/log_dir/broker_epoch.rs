@@ -46,6 +46,11 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<
     }
 }
 
+/// Turns the marker of a clean shutdown into the file for a crash, so that a crash during the start keeps the epoch.
+pub(super) fn keep_marker(disk: &dyn Disk, dir: &Path, marker: &Path) -> std::io::Result<()> {
+    disk.rename(marker, &file_in(dir)).and_then(|()| disk.sync_dir(&dir.join(names::JOURNAL_DIR)))
+}
+
 impl LogDir {
     /// Returns the broker epoch. At first, this is the epoch of the previous broker, or -1 if that broker may have lost records.
     pub fn broker_epoch(&self) -> i64 {

@@ -40,7 +40,7 @@ impl LogDir {
         self.context.checkpoint(&mut self.segment_writer())?;
         self.context.store_high_watermarks()?;
         let disk = &*self.context.host.disk;
-        // Keep this order: a start ignores a marker next to a journal.
+        // Keep this order: a start recovers the logs while a journal exists.
         let epoch = self.broker_epoch();
         clean_shutdown::store(disk, &self.context.dir.join(clean_shutdown::NAME), epoch)?;
         let removed = journal::remove(disk, &self.context.dir);

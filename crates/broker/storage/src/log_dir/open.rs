@@ -496,21 +496,25 @@ fn open_journal(
     let journal = found.as_mut().map(|found| take_content(found, entries));
     journal.as_ref().map_or(Ok(()), |journal| check_lost_records(path, options, &journal.lost_records))?;
     let has_no_gap = journal.as_ref().is_some_and(|journal| journal.lost_records == LostRecords::default());
-    let crashed_epoch = broker_epoch::recover(disk, path, has_no_gap && options.accepted_lost_records == 0)?;
+    let is_complete = has_no_gap && options.accepted_lost_records == 0;
+    let crashed_epoch = broker_epoch::recover(disk, path, is_complete)?;
+    let marked_epoch = marker.flatten().filter(|_| journal.is_none() || is_complete);
     let parts = match found {
         Some(found) => found.open(disk, path)?,
         None => JournalParts::format(disk, path, &*host.random, &options.journal_limits())?,
     };
     // Keep this order: if the disk has no space for the journal, the marker must preserve the broker epoch.
-    if marker.is_some() {
+    if marked_epoch.is_some() {
+        broker_epoch::keep_marker(disk, path, &marker_path).map_err(io_error)?;
+    } else if marker.is_some() {
         disk.remove_file(&marker_path).map_err(io_error)?;
     }
     // One flush covers the removed marker and the new journal.
     disk.sync_dir(path).map_err(io_error)?;
     journal::guard_metadata_log(disk, path).map_err(io_error)?;
-    // A clean shutdown writes the marker and then removes the journal. A marker next to a journal is therefore invalid.
+    // A clean shutdown writes the marker and then removes the journal. A marker next to a journal therefore proves only the epoch.
     let clean = marker.is_some() && journal.is_none();
-    Ok((parts, LastShutdown { clean, broker_epoch: if clean { marker.flatten() } else { crashed_epoch }, journal }))
+    Ok((parts, LastShutdown { clean, broker_epoch: marked_epoch.or(crashed_epoch), journal }))
 }
 
 fn take_content(found: &mut FoundJournal, directory: &[DirEntry]) -> JournalContent {
@@ -603,13 +607,19 @@ impl Replays {
             .unwrap_or(stored)
     }
 
-    /// Returns the offsets to which the broker has just truncated logs, and 0 for the logs that it has deleted.
+    /// Returns the ends of the logs that the broker has just truncated, and 0 for the logs that it has deleted.
     fn cuts(&self, entries: &[DirEntry]) -> Offsets {
-        let cut = |replay: &Replay| if replay.deleted { Some(0) } else { replay.truncated_to };
+        let cut = |replay: &Replay| if replay.deleted { Some(0) } else { replay.end_after_truncation() };
         let journaled = self.by_log.iter().filter_map(|(id, replay)| Some((id.topic_partition(), cut(replay)?)));
+        // A new topic can have the name of a deleted one.
+        let live = self.by_log.iter().filter(|(_, replay)| cut(replay).is_none() && !replay.is_empty());
+        let live: HashSet<_> = live
+            .filter(|(id, _)| self.topic_ids[&id.topic_partition()].len() > 1)
+            .map(|(id, _)| id.topic_partition())
+            .collect();
         // A full disk keeps a deletion out of the journal.
         let noted = entries.iter().filter_map(|entry| Some((delete::noted_partition(&entry.name)?, 0)));
-        journaled.chain(noted).collect()
+        journaled.chain(noted).filter(|(partition, end)| *end > 0 || !live.contains(partition)).collect()
     }
 
     /// Returns the logs whose files lack changes that are in the journal.

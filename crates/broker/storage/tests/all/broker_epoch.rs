@@ -95,6 +95,18 @@ fn the_epoch_survives_a_power_failure_at_any_step_of_a_deletion_or_a_truncation(
 }
 
 #[sim::test]
+fn the_epoch_survives_a_power_failure_at_any_step_of_a_start_after_a_clean_shutdown() {
+    for step in 0..40 {
+        let disk = crashed(|dir| dir.close().unwrap());
+        disk.cut_power_after(step, 0);
+        let opened = open(&disk, 3);
+        disk.lose_power(&SeededRandom::new(step));
+        drop(opened);
+        assert_eq!(epoch_on(&disk), 7, "step {step}");
+    }
+}
+
+#[sim::test]
 fn an_empty_log_keeps_its_start_although_the_journal_has_the_deletion_of_its_predecessor() {
     let disk = crashed(|dir| {
         let create = || dir.create_log(&id("t", 0), small_segments()).unwrap();

@@ -30,7 +30,7 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
             if partitions > 0 {
                 tracing::warn!(
                     partitions,
-                    "the broker left the in-sync replicas of partitions whose records it cannot store or must copy again"
+                    "this node left the in-sync replicas of partitions whose records it cannot store or must copy again"
                 );
             }
         }

@@ -175,7 +175,7 @@ impl Layout {
         let witness = (self.witness == Some(id)).then_some(("witness", "PLAINTEXT", BROKER_PORT));
         let roles = || broker.or(witness).into_iter().chain(controller);
         for topic in ["default", "offsets.topic", "transaction.state.log", "share.coordinator.state.topic"] {
-            properties.set(&format!("{topic}.replication.factor"), self.replicas().to_string());
+            properties.set(format!("{topic}.replication.factor"), self.replicas().to_string());
         }
         properties.set(
             "log.dirs",

@@ -42,16 +42,6 @@ fn a_takeover_ends_when_the_other_machine_votes_and_is_in_sync() {
 }
 
 #[test]
-fn a_leader_cannot_remove_its_follower_before_it_knows_of_the_end() {
-    let mut shell = taken_over();
-    shell.create(&[&[1, 2]]);
-    let late = shell.proposal(0, &[1]);
-    assert!(ends(&mut shell, false));
-    shell.alter(&late);
-    assert_eq!(shell.partition(0).isr, [1, 2]);
-}
-
-#[test]
 fn neither_an_offline_partition_nor_an_unregistered_broker_delays_the_end() {
     let mut shell = taken_over();
     shell.create(&[&[1, 2]]);

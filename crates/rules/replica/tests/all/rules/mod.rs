@@ -99,6 +99,17 @@ fn the_high_watermark_is_the_smallest_end_on_disk_of_the_isr() {
 }
 
 #[test]
+fn a_leader_commits_alone_only_with_the_minimum_that_belongs_to_its_smaller_isr() {
+    let mut leader = leader(&[1, 2]);
+    leader.configure(now(1, 10), Settings { min_insync_replicas: 1, ..SETTINGS });
+    leader.tick(now(20_000, 10));
+    let (request, isr) = proposal(&mut leader);
+    leader.isr_answered(now(20_001, 10), request, accepted(&isr));
+    leader.assign(now(20_002, 10), &PartitionState { partition_epoch: 8, elr: vec![2], ..partition(&[1]) }, SETTINGS);
+    assert_eq!(leader.high_watermark(), 4);
+}
+
+#[test]
 fn the_high_watermark_waits_for_the_leaders_own_disk() {
     let mut leader = leader(&[1, 2]);
     let behind = Now { uptime_ms: 1, log: log(0, 12, 10) };
@@ -240,13 +251,14 @@ fn a_proposed_follower_counts_before_the_controller_answers() {
 }
 
 #[test]
-fn a_removed_follower_counts_until_the_controller_answers() {
+fn a_removed_follower_counts_until_the_metadata_shows_it() {
     let mut leader = leader(&[1, 2, 3]);
     fetched(&mut leader, now(10_001, 10), fetch(2, 10)).expect("valid");
     leader.tick(now(10_001, 10));
     let (request, members) = proposal(&mut leader);
     assert_eq!(members, [1, 2]);
     leader.isr_answered(now(10_002, 10), request, accepted(&[1, 2]));
+    leader.role_changed(now(20_000, 10), &PartitionState { partition_epoch: 8, ..partition(&[1, 2]) });
     assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 10 }]);
 }
 
