@@ -57,8 +57,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "이 상태가 계속되면 브로커 사이의 네트워크를 확인하세요.",
     ),
     (
-        "If a broker's disks are gone for good, start it empty with `yeoul server FILE --replace --accept-data-loss`. An unclean election can then bring the partitions back.",
-        "브로커의 디스크를 영영 잃었다면 `yeoul server FILE --replace --accept-data-loss` 명령으로 빈 상태에서 시작하세요. 그러면 언클린 리더 선출로 파티션을 되살릴 수 있습니다.",
+        "If a broker's disks are gone for good, first run an unclean `yeoul leader-election`, so that a replica with older messages leads. Then start it empty with `yeoul server FILE --replace --accept-data-loss`.",
+        "브로커의 디스크를 영영 잃었다면 먼저 `yeoul leader-election`으로 언클린 리더 선출을 실행해, 이전 메시지를 가진 복제본이 리더가 되게 하세요. 그런 다음 `yeoul server FILE --replace --accept-data-loss` 명령으로 빈 상태에서 시작하세요.",
     ),
     (
         "Then accept the loss for each partition. This command brings partition {partition} of {topic} back empty:",
@@ -200,8 +200,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Witness {id} started", "{id}번 위트니스 시작됨"),
     ("Witness {id} removed", "{id}번 위트니스 제거됨"),
     (
-        "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`.",
-        "보호되지 않는 토픽이 {n}개 있습니다(예: {topic}). 보호하려면 복제본 2개와 `min.insync.replicas=2` 설정이 필요합니다.",
+        "It does not protect {n} topics, such as {topic}: that needs two replicas and `min.insync.replicas=2`. `yeoul rebalance --min-replicas 2` adds the replicas.",
+        "보호되지 않는 토픽이 {n}개 있습니다(예: {topic}). 보호하려면 복제본 2개와 `min.insync.replicas=2` 설정이 필요합니다. 복제본은 `yeoul rebalance --min-replicas 2`로 추가합니다.",
     ),
     (
         "The witness has the second copy of the new messages of {n} partitions.",

@@ -100,6 +100,7 @@ impl Survivor {
         let address = |listener: &kraft::Listener| Address { host: listener.host.clone(), port: listener.port };
         match self.voter_set.iter().find(|voter| voter.key.id != self.settings.node_id) {
             _ if self.is_incomplete => Err(format!("this node has copied only a part of the metadata log. {remedy}")),
+            _ if self.image().cluster.witness().is_some() => Err(format!("this cluster has a witness. {remedy}")),
             Some(other) if is_one_of_two => Ok((other.key.id, other.listeners.iter().map(address).collect())),
             _ => Err(format!(
                 "this node is not one of exactly two voters: its metadata log has the voters {:?}. {remedy}",

@@ -84,7 +84,8 @@ impl ActiveController {
     ) -> Decision<(BrokerRegistrationResponse, Option<Refusal>)> {
         let (image, known) = (context.image, context.image.cluster.broker(request.broker_id));
         let is_alive = known.is_some_and(|known| self.sessions.end_ms(known) > arrival.now_ms);
-        let checked = check_registration(image, &self.cluster_id, request, is_alive);
+        let checked = check_registration(image, &self.cluster_id, request, is_alive)
+            .and_then(|()| witness::check_voter(context, request, kraft_version));
         if let Err(refusal) = checked.and_then(|()| check_cluster_member(image, request, kraft_version)) {
             let response = BrokerRegistrationResponse { error_code: refusal.error.code(), ..Default::default() };
             return Decision::unchanged((response, Some(refusal)));

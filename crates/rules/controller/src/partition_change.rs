@@ -121,7 +121,8 @@ impl<'a> TopicRules<'a> {
         }
         let has_lost_records = |id: i32| match cause {
             Cause::UncleanShutdown(broker_id) => id == broker_id,
-            Cause::Move(MoveReason::LacksRecords, _) => id == old.leader,
+            // A witness usually lacks only uncommitted records.
+            Cause::Move(MoveReason::LacksRecords, _) => Some(id) == old.leading_broker(),
             cause => matches!(cause, Cause::EmptyLeader(_)),
         };
         let is_complete = |id: &i32| old.has_committed_records(*id) && !has_lost_records(*id);

@@ -4,7 +4,7 @@ use metadata::{ELIGIBLE_LEADER_REPLICAS, Image, Index, WITNESS_VERSION};
 use protocol::ErrorCode;
 use protocol::messages::{BrokerRegistrationRequest, FeatureLevelRecord, MetadataRecord};
 
-use crate::Refusal;
+use crate::{Context, Refusal};
 
 pub(crate) const ONLY_YEOUL: &str =
     "This cluster has a witness, which Apache Kafka does not support (yeoul.witness.version). Run Yeoul on this node.";
@@ -31,8 +31,8 @@ pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Resu
             unregister(id)
         )),
         (true, Some(other)) if other != id => Some(format!(
-            "Node {other} is already the witness, and a cluster has only one. To replace it, stop it and {}.",
-            unregister(other)
+            "Node {other} is already the witness, and a cluster has only one. To replace it, stop it, and start this \
+             machine with node.id={other}, an empty directory and --replace."
         )),
         (true, None) if is_broker() => Some(format!(
             "Node {id} is a broker, and a witness would discard its records. Restore its process.roles. To make it a witness, move \
@@ -43,6 +43,23 @@ pub fn check_witness(image: &Image, request: &BrokerRegistrationRequest) -> Resu
         _ => None,
     };
     obstacle.map_or(Ok(()), |message| Err(Refusal::new(ErrorCode::InvalidRegistration, message)))
+}
+
+/// A witness with another list of voters would form a majority that the other nodes do not expect.
+pub(crate) fn check_voter(
+    context: &Context<'_>,
+    request: &BrokerRegistrationRequest,
+    kraft_version: i16,
+) -> Result<(), Refusal> {
+    let id = request.broker_id;
+    if !is_witness(request) || kraft_version > 0 || context.config.node.voters.iter().any(|voter| voter.id == id) {
+        return Ok(());
+    }
+    let message = format!(
+        "Witness {id} is not in controller.quorum.voters of the other nodes, and that list must not change. Stop it, and make the \
+         quorum dynamic first: see docs/two-brokers.md."
+    );
+    Err(Refusal::new(ErrorCode::InvalidRegistration, message))
 }
 
 fn obstacle_in_cluster(image: &Image, witness: i32) -> Option<String> {

@@ -140,7 +140,8 @@ fn the_totals_of_three_rates_are_stable() {
     assert_eq!(at(10.0), [2415.0, 1047.0, 2754.0, 1745.0, 2647.0]);
     assert_eq!(at(100.0), [23_260.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
     let tiered = Workload { replicas: 2, zones: 2, local_retention_hours: Some(6.0), ..three_days(100.0) };
-    assert_near(offer(Choice::Cloud, tiered, &prices).total().unwrap(), 9500.0, 0.005);
+    let (brokers, witness) = (9500.0, 1300.0);
+    assert_near(offer(Choice::Cloud, tiered, &prices).total().unwrap(), brokers + witness, 0.005);
 }
 
 #[test]

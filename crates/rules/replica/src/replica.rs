@@ -304,7 +304,12 @@ impl Replica {
         }
         // A witness never makes a broker delete committed records.
         let follows_witness = self.witness == Some(follower.leader);
-        if leader_lacks && (follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) || follows_witness) {
+        // An eligible broker can lead instead, and does not know how many of its records it has committed before a crash.
+        let is_ahead = follows_witness && self.is_electable && follower.leader_lacks(&now.log, answer, now.log.end);
+        if is_ahead
+            || leader_lacks
+                && (follower.keeps_records(now.uptime_ms, self.is_electable, self.has_elr) || follows_witness)
+        {
             self.effects.extend(follower.continue_fetching(&now.log, true));
             if self.is_electable {
                 self.move_leader(MoveReason::LacksRecords);

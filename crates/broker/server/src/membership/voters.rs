@@ -29,7 +29,8 @@ const STORE_INTERVAL: Duration = Duration::from_secs(5);
 const LOST_QUORUM_HINT: &str = ". A controller that has lost its metadata log does not vote. If half or more of them have lost it for good, \
      see `yeoul storage recover-quorum --help`";
 const TAKEOVER_HINT: &str = "start the other node. If that is impossible, switch its machine off, and restart this node with \
-     `yeoul server FILE --take-over`. Never do that on both machines: see docs/take-over.md";
+     `yeoul server FILE --take-over`. If the other machine has taken over, this node is outdated and must never do that. \
+     See docs/take-over.md";
 /// The interval at which one of two voters checks the other, unless it is the active controller.
 const ALONE_INTERVAL: Duration = Duration::from_secs(4);
 /// The endpoint type of controllers in DescribeCluster.

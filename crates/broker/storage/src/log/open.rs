@@ -286,8 +286,9 @@ impl Opener<'_> {
             &mut verified,
         )?;
         if recovery.damaged_batches > 0 {
+            let path = segment.path(names::LOG);
             tracing::error!(
-                path = %segment.path(names::LOG).display(),
+                path = %path.display(),
                 damaged_batches = recovery.damaged_batches,
                 "the disk damaged records that were already flushed. The broker keeps them, and consumers fail at these offsets. \
                  `yeoul scrub` repairs them from another replica"

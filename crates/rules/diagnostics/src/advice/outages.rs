@@ -114,7 +114,7 @@ pub(super) fn no_leader(partitions: usize, topic: &str, more_topics: usize, brok
         })
         .then(restart(brokers))
         .then(say!(
-            "If a broker's disks are gone for good, start it empty with `yeoul server FILE --replace --accept-data-loss`. An unclean election can then bring the partitions back."
+            "If a broker's disks are gone for good, first run an unclean `yeoul leader-election`, so that a replica with older messages leads. Then start it empty with `yeoul server FILE --replace --accept-data-loss`."
         ))
 }
 

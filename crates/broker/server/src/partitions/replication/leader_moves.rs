@@ -39,10 +39,11 @@ async fn send(node: &Node, replicas: &Replicas, moves: &[(PartitionId, LeaderMov
         for (id, wish) in moves {
             match (replicas.get(*id), answers.get(id)) {
                 (Some(replica), Some(Ok(_))) => {
-                    report(&replica, wish.reason);
                     let known = before.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
-                    let (leader, now_ms) = (known.map_or(-1, |known| known.leader), node.host.clock.uptime_ms());
-                    replicas.faults.leader_moved(&replica, leader, wish.reason, now_ms);
+                    // It is no fault that a broker takes over from the witness.
+                    let Some(leader) = known.and_then(|known| known.leading_broker()) else { continue };
+                    report(&replica, wish.reason);
+                    replicas.faults.leader_moved(&replica, leader, wish.reason, node.host.clock.uptime_ms());
                 }
                 (Some(replica), Some(Err(ErrorCode::InvalidRequest))) => replica.moves_unsupported(),
                 _ => {}

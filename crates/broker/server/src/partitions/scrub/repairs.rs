@@ -162,8 +162,12 @@ impl Attempt<'_> {
     async fn prepare_new_copy(&self) -> Result<i32, Obstacle> {
         let (metadata::Partition { leader, isr, .. }, own) = (self.known, self.scrubber.node.id);
         let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
-        let sources = Vec::from_iter(isr.iter().copied().filter(|id| *id != own && [own, *id].contains(leader)));
-        if sources.is_empty() || (*leader != own && isr.contains(&own) && isr.len() <= self.partition.in_sync_min) {
+        let cluster = &self.scrubber.node.quorum.image().image.cluster;
+        let has_spare = isr.len() > self.partition.in_sync_min
+            || (isr.len() == 2 && cluster.witness().is_some_and(|id| cluster.is_active(id)));
+        let sources =
+            Vec::from_iter(self.known.brokers_in_sync().filter(|id| *id != own && [own, *id].contains(leader)));
+        if sources.is_empty() || (*leader != own && isr.contains(&own) && !has_spare) {
             return needs(
                 "more in-sync replicas than min.insync.replicas. Start all brokers, add a replica, or lower that setting",
             );

@@ -62,7 +62,10 @@ impl Shell {
     }
 
     pub fn register(&mut self, request: &BrokerRegistrationRequest) -> BrokerRegistrationResponse {
-        self.run(|active, context, arrival| active.register_broker(context, request, 0, arrival)).0
+        // The static voters do not include a witness.
+        let witness_feature = request.features.iter().find(|feature| feature.name == metadata::WITNESS_VERSION);
+        let kraft_version = witness_feature.map_or(0, |feature| feature.min_supported_version);
+        self.run(|active, context, arrival| active.register_broker(context, request, kraft_version, arrival)).0
     }
 
     /// Sends a heartbeat on the connection that has the id of its broker.

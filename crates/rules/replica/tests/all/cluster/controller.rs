@@ -118,7 +118,8 @@ impl Controller {
         let is_current = (wish.leader_epoch, wish.partition_epoch) == (*leader_epoch, *partition_epoch);
         if is_current && self.is_live(from.broker_id) {
             // No schedule loses records without telling the controller.
-            assert_eq!(wish.reason, MoveReason::Unreachable, "a follower accuses a complete leader");
+            let leaves_witness = self.partition.leader == self.partition.witness;
+            assert!(wish.reason == MoveReason::Unreachable || leaves_witness, "a follower accuses a complete leader");
             assert!(self.is_broker(from.broker_id), "the witness wants to replace an unreachable leader");
             if elr.contains(&from.broker_id) && isr.len() == 1 {
                 self.lead(Some(from.broker_id));

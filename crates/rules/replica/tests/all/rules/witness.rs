@@ -174,3 +174,10 @@ fn a_broker_forgets_uncommitted_records_that_the_leader_cannot_compare() {
     broker.fetch_answered(now(1, 10), &fetch(2, 10).position, answer);
     assert_eq!(effects(&mut broker)[1..], [Effect::StartAgainAt { offset: 10, leader_epoch: 5 }]);
 }
+
+#[test]
+fn an_eligible_broker_truncates_nothing_for_a_witness_that_may_come_from_a_snapshot() {
+    let mut broker = node(2, &PartitionState { leader: Some(3), ..witnessed(&[3], &[2]) });
+    broker.fetch_answered(now(1, 10), &fetch(2, 10).position, epoch_ends_at(7));
+    assert!(matches!(effects(&mut broker)[1..], [Effect::Fetch { .. }, Effect::MoveLeader(_)]));
+}
