@@ -11,7 +11,7 @@ pub(crate) const ONLY_YEOUL: &str =
 
 /// Whether a witness has sent this request: only a witness needs the feature.
 pub(crate) fn is_witness(request: &BrokerRegistrationRequest) -> bool {
-    request.features.iter().any(|feature| feature.name == WITNESS_VERSION && feature.min_supported_version > 0)
+    request.features.iter().any(|feature| metadata::marks_witness(&feature.name, feature.min_supported_version))
 }
 
 /// Checks that a registration fits to the witness of the cluster. The response has no message, so a rejected node calls this too.

@@ -10,7 +10,7 @@ use rpds::RedBlackTreeMapSync;
 
 use protocol::Uuid;
 
-use crate::{ApplyError, DirectoryId, Partition, WITNESS_VERSION};
+use crate::{ApplyError, DirectoryId, Partition, marks_witness};
 
 /// The registered brokers and controllers. Each registration is stored as the record that creates it.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -90,7 +90,7 @@ impl Cluster {
 
     pub(crate) fn register_broker(&mut self, record: &RegisterBrokerRecord) {
         self.witness.take_if(|id| *id == record.broker_id);
-        if record.features.iter().any(|feature| feature.name == WITNESS_VERSION && feature.min_supported_version > 0) {
+        if record.features.iter().any(|feature| marks_witness(&feature.name, feature.min_supported_version)) {
             self.witness = Some(record.broker_id);
         }
         self.brokers.insert_mut(record.broker_id, Arc::new(record.clone()));

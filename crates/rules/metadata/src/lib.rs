@@ -36,7 +36,7 @@ pub use loader::Loader;
 pub use security::{ClientQuotas, QuotaEntity, Security, TokenUsage, token_bytes};
 pub use supported::{
     KRAFT_VERSION, TAKEOVER_VERSION, WITNESS_VERSION, bootstrap_features, check_readable, default_levels,
-    needed_metadata_version, readable_features, registered_features,
+    marks_witness, needed_metadata_version, readable_features, registered_features,
 };
 pub use topics::{LeaderRecovery, Partition, Topic, Topics};
 pub use visits::partition_visits;

@@ -64,6 +64,11 @@ pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static s
     readable_features().chain([(WITNESS_VERSION, is_witness.into(), 1), (TAKEOVER_VERSION, 0, 1)])
 }
 
+/// Whether a feature in a broker registration shows that the node is a witness.
+pub fn marks_witness(feature: &str, level_min: i16) -> bool {
+    feature == WITNESS_VERSION && level_min > 0
+}
+
 /// Returns Kafka's features that Yeoul supports: name, lowest and highest level.
 pub fn readable_features() -> impl Iterator<Item = (&'static str, i16, i16)> {
     OWN_LEVELS.into_iter().chain(FEATURES.iter().map(|feature| (feature.name, 0, feature.level_max)))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use metadata::{ConfigResource, ResourceType, WITNESS_VERSION};
+use metadata::{ConfigResource, ResourceType, marks_witness};
 use protocol::Uuid;
 use protocol::messages::{ConfigRecord, MetadataRecord, RegisterBrokerRecord};
 use quorum::PastBatch;
@@ -148,7 +148,7 @@ impl History {
         let broker = record.broker_id;
         match self.incarnations.insert(broker, record.incarnation_id) {
             Some(before) if before == record.incarnation_id => None,
-            _ if record.features.iter().any(|it| it.name == WITNESS_VERSION && it.min_supported_version > 0) => {
+            _ if record.features.iter().any(|it| marks_witness(&it.name, it.min_supported_version)) => {
                 Some(Event::WitnessStarted { witness: *self.witness.insert(broker) })
             }
             None => Some(Event::BrokerAdded { broker }),
