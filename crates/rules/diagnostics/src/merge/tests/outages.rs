@@ -95,10 +95,10 @@ fn a_silent_broker_stalls_its_partitions_only_if_it_accepts_no_connection() {
 }
 
 #[test]
-fn only_a_lost_partition_gets_the_advice_to_discard_its_messages() {
+fn only_a_lost_partition_gets_the_command_to_discard_its_messages() {
     let mut cluster = healthy();
     cluster.partition("a", 2).leader = None;
-    assert!(!text(&cluster.sample()).contains("leader-election"));
+    assert!(!text(&cluster.sample()).contains("--election-type unclean"));
     cluster.partition("a", 2).in_sync.clear();
     let command = "yeoul leader-election -b host:1 --election-type unclean --topic a --partition 2";
     assert!(text(&cluster.sample()).ends_with(command));
