@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use client::ClientOptions;
 use futures::future::join_all;
-use host::OpenMode;
 use metadata::Index;
 use quorum::{QuorumSettings, Survivor};
+use storage::files::set_marker;
 use tokio::time::sleep;
 
 use super::assembly::Assembly;
@@ -81,10 +81,7 @@ impl Takeover<'_> {
     }
 
     fn set_flag_used(&self, is_used: bool) -> Result<(), StartError> {
-        let (disk, path) = (&self.0.host.disk, self.flag_file());
-        let changed = if is_used { disk.open(&path, OpenMode::ReadWrite).map(drop) } else { disk.remove_file(&path) };
-        let flushed = changed.and_then(|()| disk.sync_dir(&self.0.config.node.metadata_log_dir));
-        flushed.map_err(|source| storage::StorageError::Io { path, source: Arc::new(source) }.into())
+        Ok(set_marker(&*self.0.host.disk, &self.flag_file(), is_used).map_err(storage::StorageError::from)?)
     }
 }
 

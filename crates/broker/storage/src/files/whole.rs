@@ -33,6 +33,14 @@ pub(super) fn store_by_way_of(disk: &dyn Disk, path: &Path, suffix: &str, bytes:
     write(disk, path, suffix, bytes).map_err(|source| FileError::Io { path: path.to_owned(), source })
 }
 
+/// Creates or removes an empty file, and flushes its directory.
+///
+/// # Errors
+/// `Io` if a step fails.
+pub fn set_marker(disk: &dyn Disk, path: &Path, is_set: bool) -> Result<(), FileError> {
+    if is_set { store_whole(disk, path, &[]) } else { remove_if_there(disk, path).map(drop) }
+}
+
 /// Removes a file and flushes its directory. Returns whether the file existed.
 ///
 /// # Errors

@@ -1,9 +1,8 @@
 //! The log directory of a witness. Its logs lack their history, so their first segments do not show where they start.
 
-use host::OpenMode;
-
 use super::{Context, LogDir, overhead_bytes};
 use crate::StorageError;
+use crate::files::set_marker;
 
 /// An empty file that marks the directory.
 const MARK: &str = "yeoul.witness";
@@ -25,10 +24,7 @@ impl LogDir {
     /// # Errors
     /// A disk error.
     pub fn set_of_witness(&self, is_of_witness: bool) -> Result<(), StorageError> {
-        let (disk, path) = (&self.context.host.disk, self.context.dir.join(MARK));
-        let changed =
-            if is_of_witness { disk.open(&path, OpenMode::ReadWrite).map(drop) } else { disk.remove_file(&path) };
-        changed.and_then(|()| disk.sync_dir(&self.context.dir)).map_err(|source| StorageError::io(&path, source))
+        Ok(set_marker(&*self.context.host.disk, &self.context.dir.join(MARK), is_of_witness)?)
     }
 
     /// Returns the bytes that a witness can still use for records. The rest lets the journal grow and empty, so that the node keeps its
