@@ -1,7 +1,7 @@
 """Java, librdkafka and kafka-python produce and consume during restarts, faults and reassignments. history.py checks their history.
 
-    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed, early-coordinator, witness or
-                                    witness-transactions. By default, upgrade and the last four do not run
+    tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed, early-coordinator, leader-changes,
+                                    witness or witness-transactions. By default, upgrade and the last five do not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
@@ -17,7 +17,7 @@ import tempfile
 from tests.harness.checks import Failure
 from tests.harness.clusters import WITH_WITNESS, Cluster
 from tests.harness.suite import NIGHTLY, Suite, selected
-from tests.replication.faults import early_coordinators, moving, nemesis, rolling, swapping, transactional, witnessing
+from tests.replication.faults import early_coordinators, leader_changes, moving, nemesis, rolling, swapping, transactional, witnessing
 from tests.replication.faults.chain import Chain
 from tests.replication.faults.disks import Disk
 from tests.replication.faults.network import Network
@@ -128,10 +128,16 @@ def early_coordinator(suite, home):
     suite.step("Apache Kafka alone serves a group before it has loaded it", early_coordinators.reproduce, home)
 
 
+def changing_leaders(suite, home):
+    suite.step("leader-changes: librdkafka writes each record once", leader_changes.run, home, SECONDS or 120)
+    suite.step("leader-changes: librdkafka fails after an unclean election has lost its record", leader_changes.lose_record, tempfile.mkdtemp(dir=home))
+
+
 PARTS = {
     "restart": restart, "upgrade": upgrade, "random": random_faults, "moves": moves, "transactions": transactions, "chain": chain,
-    "mixed": mixed, "early-coordinator": early_coordinator, "witness": witness, "witness-transactions": witness_transactions}
-BY_NAME = ["upgrade", "mixed", "early-coordinator", "witness", "witness-transactions"]
+    "mixed": mixed, "early-coordinator": early_coordinator, "leader-changes": changing_leaders, "witness": witness,
+    "witness-transactions": witness_transactions}
+BY_NAME = ["upgrade", "mixed", "early-coordinator", "leader-changes", "witness", "witness-transactions"]
 
 
 def main():

@@ -1,15 +1,20 @@
-//! Repeats a retriable error for the batches that were in flight behind a rejected batch.
+//! Gives a retriable error to batches that have overtaken a retry.
 //!
-//! If the partition recovers between two batches, the second batch has a gap in its sequence numbers. After OUT_OF_ORDER_SEQUENCE_NUMBER,
-//! librdkafka sends all unacknowledged batches again in a new epoch. This duplicates the batches that a former leader has appended.
+//! Such a batch has a gap in its sequence numbers. After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka sends the unacknowledged batches of all
+//! partitions again in a new epoch. This duplicates the batches that a former leader has appended. A batch overtakes a retry in two ways:
+//! - It is in flight behind a rejected batch, and the partition recovers between the two.
+//! - librdkafka sends it to a new leader, while its thread for the former leader still queues the retries (librdkafka#4953).
+//!
+//! A producer's retries start with its oldest batch. If that batch has a gap, the partition has lost records, and the producer learns it.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use host::threads::Mutex;
 use protocol::ErrorCode;
-use protocol::messages::produce_response::TopicProduceResponse;
-use storage::producers::BATCHES_MAX;
+use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+
+use super::{Peer, Software};
 
 /// The limit for the partitions of a connection.
 const PARTITIONS_MAX: usize = 1024;
@@ -18,40 +23,45 @@ const PARTITIONS_MAX: usize = 1024;
 #[derive(Default)]
 pub(crate) struct RejectedBatches(OnceLock<Mutex<Rejections>>);
 
-impl RejectedBatches {
-    /// Notes the outcomes of a request's appends, and replaces the errors that earlier rejections have caused.
-    pub(crate) fn revise(&self, topics: &mut [TopicProduceResponse]) {
-        let mut partitions = topics.iter().flat_map(|topic| &topic.partition_responses);
-        if self.0.get().is_none() && partitions.all(|partition| partition.error_code == 0) {
+impl Peer {
+    /// Notes the outcome of an append, and replaces an error that a retry can resolve. `sequence` is the batch's first sequence number.
+    pub(crate) fn revise_gap(&self, topic: &TopicProduceResponse, batch: &mut PartitionProduceResponse, sequence: i32) {
+        if self.rejected_batches.0.get().is_none() && batch.error_code == 0 {
             return;
         }
-        let mut rejections = self.0.get_or_init(Mutex::default).lock();
-        for topic in topics {
-            let hash = crc32c::crc32c_append(crc32c::crc32c(topic.name.as_bytes()), &topic.topic_id.0);
-            for partition in &mut topic.partition_responses {
-                partition.error_code = rejections.revise((hash, partition.index), partition.error_code.into()).code();
-            }
-        }
+        let can_reorder = self.software.get().is_some_and(Software::is_librdkafka);
+        let hash = crc32c::crc32c_append(crc32c::crc32c(topic.name.as_bytes()), &topic.topic_id.0);
+        let mut rejections = self.rejected_batches.0.get_or_init(Mutex::default).lock();
+        batch.error_code =
+            rejections.revise((hash, batch.index), sequence, batch.error_code.into(), can_reorder).code();
     }
 }
 
-/// The error and its remaining repetitions, by a hash of the topic and the partition number. A collision costs only a retry.
+/// The last batch's sequence number and error, by a hash of the topic and the partition number.
 #[derive(Default)]
-struct Rejections(BTreeMap<(u32, i32), (ErrorCode, u8)>);
+struct Rejections(BTreeMap<(u32, i32), (i32, ErrorCode)>);
 
 impl Rejections {
-    fn revise(&mut self, partition: (u32, i32), error: ErrorCode) -> ErrorCode {
-        let (error, repetitions) = match self.0.remove(&partition) {
-            Some((earlier, left @ 1..)) if error == ErrorCode::OutOfOrderSequenceNumber => (earlier, left - 1),
-            _ if is_outage(error) => (error, BATCHES_MAX as u8 - 1),
+    fn revise(&mut self, partition: (u32, i32), sequence: i32, error: ErrorCode, can_reorder: bool) -> ErrorCode {
+        let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
+        let error = match self.0.remove(&partition) {
+            Some((rejected, its_error)) if is_gap && is_after(sequence, rejected) => its_error,
+            // This error uses up none of the producer's `retries`.
+            None if is_gap && can_reorder => ErrorCode::NotLeaderOrFollower,
+            _ if is_outage(error) => error,
             _ => return error,
         };
         if self.0.len() == PARTITIONS_MAX {
             self.0.pop_first();
         }
-        self.0.insert(partition, (error, repetitions));
+        self.0.insert(partition, (sequence, error));
         error
     }
+}
+
+/// Sequence numbers wrap around at 2^31.
+fn is_after(sequence: i32, other: i32) -> bool {
+    (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
 }
 
 /// Whether the partition caused the error, and not the batch.
@@ -61,17 +71,39 @@ fn is_outage(error: ErrorCode) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use ErrorCode::{NotEnoughReplicas as OUTAGE, OutOfOrderSequenceNumber as GAP};
+    use ErrorCode::{
+        None as OK, NotEnoughReplicas as OUTAGE, NotLeaderOrFollower as RETRY, OutOfOrderSequenceNumber as GAP,
+    };
 
     use super::*;
 
-    #[test]
-    fn an_outage_explains_four_gaps_of_its_partition_until_a_batch_succeeds() {
+    fn revised<const N: usize>(can_reorder: bool, batches: [(i32, ErrorCode); N]) -> [ErrorCode; N] {
         let mut rejections = Rejections::default();
-        let mut revise = |number, error| rejections.revise((0, number), error);
-        assert_eq!([revise(0, OUTAGE), revise(1, GAP)], [OUTAGE, GAP]);
-        assert_eq!([GAP; 5].map(|error| revise(0, error)), [OUTAGE, OUTAGE, OUTAGE, OUTAGE, GAP]);
-        let recovered = [OUTAGE, ErrorCode::None, GAP];
-        assert_eq!(recovered.map(|error| revise(0, error)), recovered);
+        batches.map(|(sequence, error)| rejections.revise((0, 0), sequence, error, can_reorder))
+    }
+
+    #[test]
+    fn an_outage_explains_the_gaps_behind_it_until_a_batch_succeeds() {
+        assert_eq!(revised(false, [(i32::MAX, OUTAGE), (0, GAP), (1, GAP)]), [OUTAGE; 3]);
+        assert_eq!(revised(false, [(1, OUTAGE), (1, OK), (3, GAP)]), [OUTAGE, OK, GAP]);
+    }
+
+    #[test]
+    fn an_outage_explains_no_gap_of_another_partition() {
+        let mut rejections = Rejections::default();
+        rejections.revise((0, 0), 1, OUTAGE, false);
+        assert_eq!(rejections.revise((0, 1), 2, GAP, false), GAP);
+    }
+
+    #[test]
+    fn a_client_that_reorders_batches_retries_them() {
+        assert_eq!(revised(true, [(2, GAP), (3, GAP), (1, OK), (3, GAP)]), [RETRY, RETRY, OK, RETRY]);
+    }
+
+    #[test]
+    fn the_oldest_batch_learns_of_a_real_gap_at_its_first_retry() {
+        assert_eq!(revised(true, [(1, GAP), (1, GAP)]), [RETRY, GAP]);
+        assert_eq!(revised(true, [(1, GAP), (2, GAP), (1, GAP)]), [RETRY, RETRY, GAP]);
+        assert_eq!(revised(false, [(1, OUTAGE), (2, GAP), (1, GAP)]), [OUTAGE, OUTAGE, GAP]);
     }
 }

@@ -20,6 +20,7 @@ use bytes::BytesMut;
 use protocol::messages::produce_request::TopicProduceData;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse};
 use protocol::messages::{ProduceRequest, ProduceResponse};
+use protocol::records::{BatchHeader, NO_SEQUENCE};
 use protocol::{ErrorCode, Message, Reader, Uuid};
 use storage::{AppendError, AppendInfo, Appended, Log, LogDir, Origin, Position};
 use tokio::sync::{Notify, oneshot};
@@ -64,6 +65,8 @@ struct PartitionBatch {
     topic: usize,
     index: i32,
     bytes: usize,
+    /// The first sequence number.
+    sequence: i32,
     state: BatchState,
 }
 
@@ -240,7 +243,7 @@ impl Work {
             .map(|(name, topic_id)| TopicProduceResponse { name, topic_id, ..Default::default() })
             .collect();
         for batch in self.batches {
-            let response = match batch.state {
+            let mut response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
                     let can_wait = self.acks == ACKS_ALL || (self.acks != 0 && partition.replica.is_some());
@@ -255,11 +258,11 @@ impl Work {
                 BatchState::Refused(response) => response,
                 BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
             };
+            // A transactional producer aborts before it changes its epoch, so it writes no duplicates.
+            if self.verification.is_none() {
+                call.peer.revise_gap(&responses[batch.topic], &mut response, batch.sequence);
+            }
             responses[batch.topic].partition_responses.push(response);
-        }
-        // A transactional producer aborts before it changes its epoch, so it writes no duplicates.
-        if self.verification.is_none() {
-            call.peer.rejected_batches.revise(&mut responses);
         }
         let response = ProduceResponse { responses, ..Default::default() };
         Outcome { broker: self.broker, acks: self.acks, deadline: self.deadline, response, unacknowledged, uncommitted }
@@ -277,9 +280,10 @@ fn split(
 ) -> Vec<PartitionBatch> {
     let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
         let bytes = records.len();
+        let sequence = BatchHeader::parse(&records).map_or(NO_SEQUENCE, |header| header.base_sequence);
         let admitted = rules.admit(broker, call, topic, data.index, records);
         let state = admitted.unwrap_or_else(|error| BatchState::Refused(refused(data.index, error)));
-        PartitionBatch { topic: topic_index, index: data.index, bytes, state }
+        PartitionBatch { topic: topic_index, index: data.index, bytes, sequence, state }
     });
     batches.collect()
 }

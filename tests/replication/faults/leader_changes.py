@@ -1,0 +1,83 @@
+"""librdkafka's idempotent producer writes while all leaders change several times a second.
+
+A change can make it send a new batch before a retry (librdkafka#4953). Random faults change too few leaders to meet this race reliably.
+"""
+
+import itertools
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from confluent_kafka import KafkaError, KafkaException, Producer
+
+from tests.harness.checks import Failure, check
+from tests.harness.clusters import Cluster
+from tests.harness.replica_logs import batches_in, directory_of, records_in
+from tests.replication.cluster.topics import Topic
+
+TOPIC, PARTITIONS = "changes", range(24)
+ROUNDS_PER_CHANGE = 100
+
+
+def change_leaders(cluster, change):
+    cluster.reassign(TOPIC, {index: [(index + change + place) % 3 + 1 for place in range(3)] for index in PARTITIONS})
+    cluster[1].ask("ElectLeaders", 2, {"topic_partitions": [{"topic": TOPIC, "partitions": list(PARTITIONS)}]})
+
+
+def produce(cluster, seconds):
+    """Writes the numbers from 0 to each partition, and returns their count."""
+    errors, changes, end = [], [], time.monotonic() + seconds
+    producer = Producer({
+        "bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "linger.ms": 1, "retry.backoff.ms": 10,
+        "queue.buffering.max.messages": 0, "delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)})
+    with ThreadPoolExecutor(1) as operator:
+        for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+            for index in PARTITIONS:
+                producer.produce(TOPIC, str(number), partition=index)
+            producer.poll(0.002)
+            if number == 0:  # A leader accepts any sequence number from a producer that it does not know.
+                producer.flush(60)
+            if number % ROUNDS_PER_CHANGE == 0:
+                changes.append(operator.submit(change_leaders, cluster, len(changes)))
+    for change in changes:
+        change.result()
+    check(producer.flush(60) == 0 and not errors, f"the brokers did not accept all records: {errors[:3]}")
+    return number + 1
+
+
+def lose_record(home):
+    """librdkafka fails only if its oldest batch gets OUT_OF_ORDER_SEQUENCE_NUMBER. After any other batch, it continues silently."""
+    with Cluster(home) as cluster:
+        topic = Topic(cluster, TOPIC, [1, 2], {"min.insync.replicas": 1, "unclean.leader.election.enable": "true"})
+        producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "batch.num.messages": 1})
+
+        def write(*values):
+            for value in values:
+                producer.produce(TOPIC, value)
+            check(producer.flush(60) == 0, f"the brokers did not accept {values}")
+        write("kept")
+        cluster[2].stop()
+        write("lost")
+        cluster[1].kill()
+        cluster.start(2)
+        topic.wait_for(leader=2)
+        try:
+            write("oldest", "next")
+        except KafkaException as failure:
+            check(failure.args[0].code() == KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, f"the producer failed with {failure}")
+        else:
+            raise Failure("the producer did not learn of the loss")
+
+
+def run(home, seconds):
+    with Cluster(home) as cluster:
+        cluster.create_topic(TOPIC, [[1, 2, 3] for _ in PARTITIONS])
+        count = produce(cluster, seconds)
+        cluster.wait_until_in_sync()
+        cluster.stop()
+    logs = [list(batches_in(directory_of(cluster[1], TOPIC, index)).values()) for index in PARTITIONS]
+    producer_epoch = max(int.from_bytes(batches[-1][51:53]) for batches in logs)
+    for index, batches in enumerate(logs):
+        numbers = [int(record.value) for record in records_in(b"".join(batches))]
+        check(numbers == list(range(count)), f"partition {index} has {len(numbers)} records, not {count} in order. Last epoch: {producer_epoch}")
+    check(producer_epoch == 0, f"the producer has raised its epoch to {producer_epoch}")
+    return f"{count * len(PARTITIONS):,} records, {count // ROUNDS_PER_CHANGE * len(PARTITIONS):,} changes"
