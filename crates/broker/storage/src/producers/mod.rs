@@ -14,8 +14,8 @@ use protocol::records::{BatchHeader, EndTxn};
 use thiserror::Error;
 
 pub(crate) use earlier::EarlierBatches;
+pub use state::Duplicate;
 use state::ProducerState;
-pub use state::{BATCHES_MAX, Duplicate};
 use transactions::Transactions;
 use verification::Verifications;
 pub use verification::{TransactionalWrite, VerificationGuard};

@@ -6,7 +6,7 @@ use super::{EarlierBatches, LastRecord, ProducerError};
 use crate::files::producer_snapshot::ProducerEntry;
 
 /// Number of batches that are remembered to detect duplicates. A producer can have as many in flight.
-pub const BATCHES_MAX: usize = 5;
+const BATCHES_MAX: usize = 5;
 
 /// The first copy of a duplicate batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
