@@ -147,7 +147,7 @@ impl Server {
         if roles.broker {
             let checked = controller::check_witness(&node.quorum.image().image, &request());
             checked.map_err(|refusal| StartError::Registration(refusal.message))?;
-            registration::prepare(node, membership.incarnation, directories).await;
+            registration::prepare(node, membership.incarnation, directories).await?;
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;

@@ -9,6 +9,7 @@ use protocol::ErrorCode;
 use protocol::messages::broker_registration_request::{Feature, Listener as Endpoint};
 use protocol::messages::register_controller_record::ControllerEndpoint;
 use protocol::messages::{BrokerRegistrationRequest, ControllerRegistrationRequest, controller_registration_request};
+use storage::StorageError;
 
 use super::{Incarnation, stored_epoch};
 use crate::log_dirs::directories::Directories;
@@ -49,12 +50,17 @@ pub(crate) fn of_broker(
 }
 
 /// Prepares the log directories for the registration, unless the broker has registered as a single node. The metadata must be current.
-pub(crate) async fn prepare(node: &Node, incarnation: Incarnation, directories: &Arc<Directories>) {
-    if node.epoch() < 0 {
-        let (directories, committed) = (Arc::clone(directories), node.quorum.image());
-        let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
-        let _ = quorum::spawn_blocking(prepare).await;
+pub(crate) async fn prepare(
+    node: &Node,
+    incarnation: Incarnation,
+    directories: &Arc<Directories>,
+) -> Result<(), StorageError> {
+    if node.epoch() >= 0 {
+        return Ok(());
     }
+    let (directories, committed) = (Arc::clone(directories), node.quorum.image());
+    let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
+    quorum::spawn_blocking(prepare).await.unwrap_or(Ok(()))
 }
 
 /// Builds a controller's endpoints.

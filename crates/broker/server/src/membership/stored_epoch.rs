@@ -1,7 +1,7 @@
 //! The broker epoch in the log directories. It proves to the controller that a restarted broker has all acknowledged records (KIP-966).
 
 use metadata::Image;
-use storage::{LogDir, StorageError};
+use storage::StorageError;
 
 use super::Incarnation;
 use crate::log_dirs::directories::{ConfiguredDirectory, Directories};
@@ -15,12 +15,24 @@ pub(crate) fn previous(directories: &Directories) -> i64 {
 /// Finds the epoch of a previous process that crashed during its registration, and stores the id of this process for the same purpose.
 ///
 /// The image must be current. Blocks on disk I/O.
-pub(super) fn prepare_registration(directories: &Directories, incarnation: Incarnation, image: &Image) {
-    let Some(known) = image.cluster.broker(incarnation.node_id) else { return };
-    store_in_each(directories, |dir| {
-        dir.adopt_broker_epoch(known.incarnation_id, known.broker_epoch)?;
-        dir.store_incarnation(incarnation.id)
-    });
+///
+/// # Errors
+/// An I/O error of the only log directory. A process that registered now would lose its eligibility in the next crash. A broker must still
+/// start if it has other directories, or if its disk is only full.
+pub(super) fn prepare_registration(
+    directories: &Directories,
+    incarnation: Incarnation,
+    image: &Image,
+) -> Result<(), StorageError> {
+    let Some(known) = image.cluster.broker(incarnation.node_id) else { return Ok(()) };
+    for dir in directories.online().map(|opened| &opened.dir) {
+        let adopted = dir.adopt_broker_epoch(known.incarnation_id, known.broker_epoch);
+        match adopted.and_then(|()| dir.store_incarnation(incarnation.id)) {
+            Err(error) if directories.all().len() == 1 && !error.is_disk_full() => return Err(error),
+            stored => warn_unless(stored),
+        }
+    }
+    Ok(())
 }
 
 /// Passes the epoch of this process to the log directories. The only broker of a cluster saves the flushes. Blocks on disk I/O.
@@ -28,12 +40,12 @@ pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image:
     let Some(own) = incarnation.registration(image) else { return };
     directories.opened().for_each(|opened| opened.dir.set_broker_epoch(own.broker_epoch));
     if image.cluster.brokers_and_witness().nth(1).is_some() {
-        store_in_each(directories, LogDir::store_broker_epoch);
+        directories.online().for_each(|opened| warn_unless(opened.dir.store_broker_epoch()));
     }
 }
 
-fn store_in_each(directories: &Directories, store: impl Fn(&LogDir) -> Result<(), StorageError>) {
-    for error in directories.online().filter_map(|opened| store(&opened.dir).err()) {
+fn warn_unless(stored: Result<(), StorageError>) {
+    if let Err(error) = stored {
         tracing::warn!(%error, "cannot store the broker epoch; after a crash, the controller will assume that this broker has lost records");
     }
 }

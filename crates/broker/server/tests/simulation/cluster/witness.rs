@@ -99,3 +99,17 @@ fn a_broker_that_has_missed_tombstones_copies_its_log_beside_a_witness() {
         cluster.stay_away(BROKERS[1], false);
     });
 }
+
+/// Found by seed 6503. After one more crash, the witness counted as a lost disk, and discarded the last copy of some records.
+#[test]
+fn a_node_that_cannot_store_its_identity_does_not_register() {
+    scenario(Layout::with_witness(), |cluster| {
+        cluster.warm_up();
+        cluster.kill(WITNESS, uptime());
+        cluster.nodes[WITNESS].note_damage();
+        cluster.nodes[WITNESS].disk.fail_writes("incarnation-id", std::io::ErrorKind::Other);
+        cluster.run_for(Duration::from_secs(5));
+        assert!(!cluster.nodes[WITNESS].serves_or_is_retired());
+        cluster.nodes[WITNESS].repair_disk();
+    });
+}
