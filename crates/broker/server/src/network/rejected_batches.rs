@@ -37,24 +37,32 @@ impl Peer {
     }
 }
 
-/// The last batch's sequence number and error, by a hash of the topic and the partition number.
+struct Rejection {
+    sequence: i32,
+    /// The error that the client received.
+    error: ErrorCode,
+    is_gap: bool,
+}
+
+/// The last batch, by a hash of the topic and the partition number.
 #[derive(Default)]
-struct Rejections(BTreeMap<(u32, i32), (i32, ErrorCode)>);
+struct Rejections(BTreeMap<(u32, i32), Rejection>);
 
 impl Rejections {
     fn revise(&mut self, partition: (u32, i32), sequence: i32, error: ErrorCode, can_reorder: bool) -> ErrorCode {
         let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
         let error = match self.0.remove(&partition) {
-            Some((rejected, its_error)) if is_gap && is_after(sequence, rejected) => its_error,
+            Some(last) if is_gap && is_after(sequence, last.sequence) => last.error,
             // This error uses up none of the producer's `retries`.
-            None if is_gap && can_reorder => ErrorCode::NotLeaderOrFollower,
+            None | Some(Rejection { is_gap: false, .. }) if is_gap && can_reorder => ErrorCode::NotLeaderOrFollower,
             _ if is_outage(error) => error,
             _ => return error,
         };
         if self.0.len() == PARTITIONS_MAX {
-            self.0.pop_first();
+            // With a fixed victim, two partitions could evict each other, and never learn of their gaps.
+            self.0.clear();
         }
-        self.0.insert(partition, (sequence, error));
+        self.0.insert(partition, Rejection { sequence, error, is_gap });
         error
     }
 }
@@ -98,6 +106,7 @@ mod tests {
     #[test]
     fn a_client_that_reorders_batches_retries_them() {
         assert_eq!(revised(true, [(2, GAP), (3, GAP), (1, OK), (3, GAP)]), [RETRY, RETRY, OK, RETRY]);
+        assert_eq!(revised(true, [(5, OUTAGE), (3, GAP), (2, OK)]), [OUTAGE, RETRY, OK]);
     }
 
     #[test]
