@@ -125,7 +125,9 @@ impl<'a> TopicRules<'a> {
             Cause::Move(MoveReason::LacksRecords, _) => Some(id) == old.leading_broker(),
             cause => matches!(cause, Cause::EmptyLeader(_)),
         };
-        let is_complete = |id: &i32| old.has_committed_records(*id) && !has_lost_records(*id);
+        let is_complete = |id: &i32| {
+            old.has_committed_records(*id) && self.image.cluster.is_assigned(old, *id) && !has_lost_records(*id)
+        };
         let candidates = self.image.cluster.replicas_and_witness(new);
         let is_needed = |id: &i32| new.replicas.contains(id) || !has_two_brokers(new);
         let mut elr: Vec<i32> =
@@ -170,7 +172,9 @@ impl<'a> TopicRules<'a> {
     /// Rules 2 and 3: the witness leads until a broker has its records, or until an operator gives them up.
     fn witness_leader(&self, new: &Partition, cause: Cause<'_>) -> Option<i32> {
         let is_complete = |id: &i32| new.isr.is_empty() || new.isr.contains(id);
-        new.witness()
+        self.image
+            .cluster
+            .witness_of(new)
             .filter(|id| is_complete(id) && self.is_available(new, *id, cause) && cause != Cause::UncleanElection)
     }
 
@@ -353,7 +357,7 @@ fn keep_replicas(new: &mut Partition, replicas: Vec<i32>) {
     if !new.directories.is_empty() {
         new.directories = replicas.iter().map(|id| new.directory_of(*id)).collect();
     }
-    let witness = new.witness().filter(|_| replicas.len() > 1);
+    let witness = new.isr.iter().copied().find(|id| !new.replicas.contains(id) && replicas.len() > 1);
     new.isr.retain(|id| replicas.contains(id) || witness == Some(*id));
     (new.replicas, new.adding_replicas, new.removing_replicas) = (replicas, Vec::new(), Vec::new());
 }

@@ -41,9 +41,19 @@ impl Cluster {
         self.witness
     }
 
+    /// Returns the witness if it is in sync or eligible. It then has committed records of the partition that a broker lacks.
+    pub fn witness_of(&self, partition: &Partition) -> Option<i32> {
+        self.witness.filter(|id| partition.has_committed_records(*id))
+    }
+
     /// Returns the nodes that can be in the ISR of a partition, with the witness last. A single replica has no witness.
     pub fn replicas_and_witness<'a>(&self, partition: &'a Partition) -> impl Iterator<Item = i32> + Clone + use<'a> {
         partition.replicas.iter().copied().chain(self.witness.filter(|_| partition.replicas.len() > 1))
+    }
+
+    /// Whether a node is a replica of the partition, or its witness. Apache Kafka can leave other nodes in the ELR, which have no log.
+    pub fn is_assigned(&self, partition: &Partition, node_id: i32) -> bool {
+        self.replicas_and_witness(partition).any(|id| id == node_id)
     }
 
     /// Returns the ids of the registered nodes that do not know a feature. A node with both roles can occur twice.

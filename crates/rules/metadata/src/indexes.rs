@@ -14,7 +14,7 @@ type PartitionId = (Uuid, i32);
 /// A set of partitions that the image maintains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Index {
-    /// The partitions with a replica on this broker. For a witness, those in which it is in sync or eligible.
+    /// The partitions with a replica on this node, and those that have it in their ISR or ELR.
     Broker(i32),
     /// The partitions with an ongoing reassignment.
     Reassigning,
@@ -28,7 +28,7 @@ impl Index {
     /// Whether a partition belongs to the index.
     pub fn contains(self, partition: &Partition) -> bool {
         match self {
-            Index::Broker(id) => partition.replicas.contains(&id) || partition.witness() == Some(id),
+            Index::Broker(id) => partition.replicas.contains(&id) || partition.has_committed_records(id),
             Index::Reassigning => partition.is_reassigning(),
             Index::Leaderless => partition.leader < 0,
             Index::NonPreferredLeader => partition.replicas.first() != Some(&partition.leader),
@@ -37,7 +37,7 @@ impl Index {
 
     fn all_of(partition: &Partition) -> impl Iterator<Item = Index> {
         let states = [Index::Reassigning, Index::Leaderless, Index::NonPreferredLeader].into_iter();
-        let holders = partition.replicas.iter().copied().chain(partition.witness());
+        let holders = partition.replicas.iter().copied().chain(partition.non_replicas());
         holders.map(Index::Broker).chain(states.filter(|index| index.contains(partition)))
     }
 }

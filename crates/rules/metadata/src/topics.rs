@@ -120,9 +120,9 @@ impl Partition {
         self.isr.iter().copied().filter(|id| self.replicas.contains(id))
     }
 
-    /// Returns the id of the witness if it is in sync or eligible. It then has committed records that a broker lacks.
-    pub fn witness(&self) -> Option<i32> {
-        self.isr.iter().chain(&self.elr).copied().find(|id| !self.replicas.contains(id))
+    /// Returns the members of the ISR and ELR that are no replicas: the witness, and removed replicas that Apache Kafka left in the ELR.
+    pub(crate) fn non_replicas(&self) -> impl Iterator<Item = i32> {
+        self.isr.iter().chain(&self.elr).copied().filter(|id| !self.replicas.contains(id))
     }
 
     /// Returns the leader, unless there is none or the witness leads. A witness leads only for the returning brokers.
@@ -152,9 +152,13 @@ impl Partition {
     }
 
     /// Returns the number of replicas that a reassignment adds and that still lack committed records. The leader's minimum does not
-    /// count them. With the [witness](Partition::witness), the number is 0: the leader could otherwise commit without an eligible replica.
+    /// count them. With the witness, the number is 0: the leader could otherwise commit without an eligible replica.
+    /// A removed replica in the ELR has the same effect, which gives the stricter minimum of Apache Kafka.
     pub fn incomplete_new_replicas(&self) -> usize {
-        self.adding_replicas.iter().filter(|id| !self.has_committed_records(**id) && self.witness().is_none()).count()
+        self.adding_replicas
+            .iter()
+            .filter(|id| !self.has_committed_records(**id) && self.non_replicas().next().is_none())
+            .count()
     }
 
     /// Returns the record that creates this partition.

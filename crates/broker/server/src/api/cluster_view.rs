@@ -38,7 +38,8 @@ impl<'a> ClusterView<'a> {
     /// Returns the in-sync replicas and the eligible leader replicas. A fenced leader counts as eligible, as in Kafka (KIP-966).
     pub(super) fn isr_and_elr(self, partition: &Partition) -> (Vec<i32>, Vec<i32>) {
         let is_away = partition.isr == [partition.leader] && !self.image.cluster.is_active(partition.leader);
-        let brokers = |ids: &[i32]| ids.iter().copied().filter(|id| partition.replicas.contains(id)).collect();
+        let brokers =
+            |ids: &[i32]| ids.iter().copied().filter(|id| Some(*id) != self.image.cluster.witness()).collect();
         if is_away && self.image.features.elr_enabled() {
             (Vec::new(), brokers(&partition.isr))
         } else {

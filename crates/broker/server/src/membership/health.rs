@@ -116,5 +116,8 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
 fn has_successor(node: &Node) -> bool {
     let committed = node.quorum.image();
     let mut own = committed.image.topics.indexed(metadata::Index::Broker(node.id));
-    own.any(|(_, _, known)| known.leader == node.id && known.isr.len() + known.elr.len() > 1)
+    own.any(|(_, _, known)| {
+        let mut assigned = committed.image.cluster.replicas_and_witness(known);
+        known.leader == node.id && assigned.any(|id| id != node.id && known.has_committed_records(id))
+    })
 }

@@ -104,6 +104,7 @@ impl ReplicaCounts {
         let mut counts = ReplicaCounts::default();
         for (_, _, partition) in image.topics.indexed(Index::Broker(node_id)) {
             match partition.isr.contains(&node_id) {
+                _ if !image.cluster.is_assigned(partition, node_id) => {}
                 _ if partition.leading_broker().is_none() => counts.leaderless += 1,
                 true => counts.in_sync += 1,
                 false => counts.copying += 1,

@@ -112,11 +112,16 @@ pub(super) fn check_records(image: &Image, node_id: i32, remaining: &[Uuid]) -> 
     let is_lost = |partition: &Partition| {
         let mut complete = partition.replicas.iter().filter(|id| partition.has_committed_records(**id));
         // A witness has only the newest records, and needs the history of a broker.
-        let is_needed = partition.has_committed_records(node_id) || partition.witness().is_some();
+        let is_needed = partition.has_committed_records(node_id) || image.cluster.witness_of(partition).is_some();
         is_needed && complete.all(|id| *id == node_id) && !remaining.contains(&partition.directory_of(node_id))
     };
-    let lost = || image.topics.indexed(Index::Broker(node_id)).filter(|(_, _, partition)| is_lost(partition));
-    if let Some((topic, number, _)) = lost().find(|(_, _, partition)| partition.witness().is_some()) {
+    let lost = || {
+        image
+            .topics
+            .indexed(Index::Broker(node_id))
+            .filter(|(_, _, partition)| image.cluster.is_assigned(partition, node_id) && is_lost(partition))
+    };
+    if let Some((topic, number, _)) = lost().find(|(_, _, partition)| image.cluster.witness_of(partition).is_some()) {
         return Err(Obstacle::AtWitness(format!("{}-{number}", topic.name)));
     }
     let names: Vec<_> = lost().take(NAMED_MAX).map(|(topic, number, _)| format!("{}-{number}", topic.name)).collect();

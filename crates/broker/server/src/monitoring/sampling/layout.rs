@@ -27,7 +27,7 @@ fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &im
         let replicas = || expected_replicas(partition);
         let is_in_sync = |id: &i32| partition.isr.contains(id) && is_active(*id);
         absent_replicas.extend(replicas().filter(|id| !is_in_sync(id)).map(|id| (number, id)));
-        in_sync_replicas.extend(replicas().chain(partition.witness()).filter(is_in_sync).map(|id| (number, id)));
+        in_sync_replicas.extend(replicas().chain(image.cluster.witness()).filter(is_in_sync).map(|id| (number, id)));
         // A partition with a single replica keeps its leader while the broker is away.
         let leader = partition.leading_broker().filter(|id| is_active(*id));
         let witness = image.cluster.witness().and_then(|id| match is_in_sync(&id) {

@@ -55,7 +55,7 @@ impl Role {
             replicas: image.cluster.replicas_and_witness(known).map(|id| broker_in(image, id)).collect(),
             witness: image.cluster.witness(),
             isr: known.isr.clone(),
-            elr: known.elr.clone(),
+            elr: known.elr.iter().copied().filter(|id| image.cluster.is_assigned(known, *id)).collect(),
             incomplete_new_replicas: known.incomplete_new_replicas(),
         };
         let settings = Settings {

@@ -176,7 +176,7 @@ fn the_witness_stays_during_a_reassignment_until_two_brokers_are_in_sync() {
     shell.reassign(&[Some(&[1, 3]), None, Some(&[1, 3])]);
     expect(&shell, 1, &[1, W], &[]);
     propose(&mut shell, &[1, 3]);
-    assert_eq!((&shell.partition(0).replicas[..], shell.partition(0).witness()), (&[1, 3][..], None));
+    assert_eq!((&shell.partition(0).replicas[..], shell.partition(0).has_committed_records(W)), (&[1, 3][..], false));
 }
 
 #[test]
@@ -271,4 +271,35 @@ fn the_witness_can_become_a_broker_only_when_no_partition_needs_it() {
     assert!(unregister(&mut shell, W));
     assert_eq!(refusal(&mut shell, &like(1, W)), "");
     assert_eq!((shell.image().cluster.witness(), shell.image().features.level(WITNESS_VERSION)), (None, 0));
+}
+
+/// Apache Kafka's controller has moved the partition from broker 3 to the brokers 1 and 2, and has left broker 3 in the ELR.
+fn moved_by_kafka() -> Shell {
+    let mut shell = cluster(&[&[1, 2]], &[]);
+    let (topic_id, eligible_leader_replicas) = (shell.topic().id, Some(vec![3]));
+    let change = PartitionChangeRecord {
+        topic_id,
+        partition_id: 0,
+        isr: Some(vec![1]),
+        eligible_leader_replicas,
+        ..Default::default()
+    };
+    shell.run(|_, _, _| Decision { records: vec![change.into()], reply: () });
+    shell
+}
+
+#[test]
+fn a_removed_replica_in_the_elr_is_no_witness() {
+    let mut shell = moved_by_kafka();
+    assert_eq!(shell.image().cluster.witness_of(shell.partition(0)), None);
+    assert!(fence(&mut shell, 1));
+    expect(&shell, -1, &[], &[1]);
+}
+
+#[test]
+fn a_removed_replica_in_the_elr_is_not_eligible_when_it_returns_empty() {
+    let mut shell = moved_by_kafka();
+    shell.reassign(&[Some(&[1, 2, 3])]);
+    assert!(fence(&mut shell, 1));
+    expect(&shell, -1, &[], &[1]);
 }
