@@ -41,7 +41,8 @@ struct Rejection {
     sequence: i32,
     /// The error that the client received.
     error: ErrorCode,
-    is_gap: bool,
+    /// Whether the client got a retry for a gap that no outage explains. It gets only one.
+    had_retry: bool,
 }
 
 /// The last batch, by a hash of the topic and the partition number.
@@ -51,19 +52,21 @@ struct Rejections(BTreeMap<(u32, i32), Rejection>);
 impl Rejections {
     fn revise(&mut self, partition: (u32, i32), sequence: i32, error: ErrorCode, can_reorder: bool) -> ErrorCode {
         let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
-        let error = match self.0.remove(&partition) {
-            Some(last) if is_gap && is_after(sequence, last.sequence) => last.error,
+        let (revised, had_retry) = match self.0.remove(&partition) {
+            Some(last) if is_gap && is_after(sequence, last.sequence) => (last.error, last.had_retry),
+            Some(last) if is_gap && last.had_retry => return error,
             // This error uses up none of the producer's `retries`.
-            None | Some(Rejection { is_gap: false, .. }) if is_gap && can_reorder => ErrorCode::NotLeaderOrFollower,
-            _ if is_outage(error) => error,
+            _ if is_gap && can_reorder => (ErrorCode::NotLeaderOrFollower, true),
+            _ if is_outage(error) => (error, false),
             _ => return error,
         };
         if self.0.len() == PARTITIONS_MAX {
-            // With a fixed victim, two partitions could evict each other, and never learn of their gaps.
-            self.0.clear();
+            // A partition whose retry is forgotten would get another one, and might never learn of its gap.
+            let Some((&victim, _)) = self.0.iter().find(|(_, last)| !last.had_retry) else { return error };
+            self.0.remove(&victim);
         }
-        self.0.insert(partition, Rejection { sequence, error, is_gap });
-        error
+        self.0.insert(partition, Rejection { sequence, error: revised, had_retry });
+        revised
     }
 }
 
@@ -107,6 +110,7 @@ mod tests {
     fn a_client_that_reorders_batches_retries_them() {
         assert_eq!(revised(true, [(2, GAP), (3, GAP), (1, OK), (3, GAP)]), [RETRY, RETRY, OK, RETRY]);
         assert_eq!(revised(true, [(5, OUTAGE), (3, GAP), (2, OK)]), [OUTAGE, RETRY, OK]);
+        assert_eq!(revised(true, [(5, OUTAGE), (6, GAP), (3, GAP), (2, OK)]), [OUTAGE, OUTAGE, RETRY, OK]);
     }
 
     #[test]
@@ -114,5 +118,20 @@ mod tests {
         assert_eq!(revised(true, [(1, GAP), (1, GAP)]), [RETRY, GAP]);
         assert_eq!(revised(true, [(1, GAP), (2, GAP), (1, GAP)]), [RETRY, RETRY, GAP]);
         assert_eq!(revised(false, [(1, OUTAGE), (2, GAP), (1, GAP)]), [OUTAGE, OUTAGE, GAP]);
+    }
+
+    #[test]
+    fn all_partitions_learn_of_their_gaps_beyond_the_limit() {
+        for (outdated, gaps) in [(0, 1025), (0, 3000), (1024, 2)] {
+            let mut rejections = Rejections::default();
+            for number in 0..outdated {
+                rejections.revise((1, number), 1, OUTAGE, true);
+            }
+            let mut retrying: Vec<i32> = (0..gaps).collect();
+            for _ in 0..2 {
+                retrying.retain(|number| rejections.revise((0, *number), 1, GAP, true) == RETRY);
+            }
+            assert_eq!(retrying.len(), 0, "of {gaps} partitions");
+        }
     }
 }
