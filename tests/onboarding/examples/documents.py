@@ -18,6 +18,8 @@ BLOCK = re.compile(
     r"^```sh(?P<nightly> nightly)?\n(?P<commands>.*?)^```$(?:\n\n```text (?P<kind>output|unordered|measured)\n(?P<output>.*?)^```$)?",
     re.MULTILINE | re.DOTALL)
 NUMBER = re.compile(r"-?\d[\d.,]* ?([kKMG]i?B|B|[KMG]|ms|s)?\b")
+# A client that starts between the kill of a leader and the next election warns about its retries.
+RETRY = re.compile(r"^ *WARN .*\. Retrying\s*$", re.MULTILINE)
 
 
 class Block(NamedTuple):
@@ -38,6 +40,8 @@ class Block(NamedTuple):
 
     def stable(self, text):
         """The lines without their alignment, and without the parts that differ between runs."""
+        if "local-cluster kill" in self.commands:
+            text = RETRY.sub("", text)
         for pattern, _ in VARYING:
             text = pattern.sub("…", text)
         if self.kind == "measured":
