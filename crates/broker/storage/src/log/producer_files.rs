@@ -86,7 +86,9 @@ impl Log {
         if self.truncation_count() != truncation_count {
             return Ok(());
         }
-        for snapshot in due {
+        // A snapshot above a running truncation would displace the one that the truncation needs.
+        let kept_end = self.offsets.truncating_to().unwrap_or(i64::MAX);
+        for snapshot in due.into_iter().filter(|snapshot| snapshot.at_roll || snapshot.offset <= kept_end) {
             snapshot.store(&self.partition_dir)?;
             if !snapshot.at_roll {
                 self.keep_snapshot(&mut state, snapshot.offset);

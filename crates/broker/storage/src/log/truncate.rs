@@ -67,7 +67,8 @@ impl Truncation {
         }
         if self.can_cancel {
             // `apply` reads the same batches, but only after it has cut the log.
-            self.log.rebuild_producers(end_offset).inspect_err(|error| self.cancel_for_repair(error))?;
+            let rebuilt = self.log.rebuild_producers(end_offset).inspect_err(|error| self.cancel_for_repair(error));
+            rebuilt.map_err(|error| if self.log.is_closed() { StorageError::Closed } else { error })?;
         }
         self.offset = end_offset;
         self.log.offsets.begin_truncation(end_offset);
