@@ -231,7 +231,7 @@ impl Finisher {
         let (id, state, confirms) = (erasure.request.erasure_id, table_state(erasure), obstacle.is_empty());
         let is_known = self.has_confirmed(erasure)
             || (!confirms
-                && self.revealed.contains(&id)
+                && (!names_location || self.revealed.contains(&id))
                 && erasure.places.iter().any(|place| place.obstacle.starts_with(&obstacle)));
         if is_known || state == Some(if confirms { ErasurePlace::ERASED } else { ErasurePlace::NOT_CHECKED }) {
             return Ok(());
