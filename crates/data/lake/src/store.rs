@@ -1,8 +1,6 @@
 //! The directory or bucket of the lake. Files are addressed by the absolute paths or URLs that Iceberg's metadata contains.
 
 mod deleting;
-mod http;
-mod paced;
 mod upload;
 
 use std::io;
@@ -11,16 +9,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
 use object_store::buffered::BufWriter;
-use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, RetryConfig};
+use store::paced::{self, PacedFile};
 
 use crate::error::{LakeError, Result};
-use paced::PacedFile;
 use upload::Upload;
 
 /// A directory, or a prefix in a bucket.
@@ -38,15 +33,7 @@ impl Store {
         let location = location.strip_prefix("file://").unwrap_or(location);
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
         let base = format!("{scheme}://{}", rest.split('/').next().unwrap_or(rest));
-        let http = http::Connector;
-        let objects: Arc<dyn ObjectStore> = match scheme {
-            "s3" | "s3a" => Arc::new(AmazonS3Builder::from_env().with_url(&base).with_http_connector(http).build()?),
-            "gs" => Arc::new(GoogleCloudStorageBuilder::from_env().with_url(&base).with_http_connector(http).build()?),
-            "az" | "abfs" | "abfss" => {
-                Arc::new(MicrosoftAzureBuilder::from_env().with_url(&base).with_http_connector(http).build()?)
-            }
-            _ => return Err(io::Error::other("use a directory, or a URL with s3://, gs://, az:// or abfss://").into()),
-        };
+        let objects = store::connect(&base, &[], RetryConfig::default()).map_err(io::Error::other)?;
         Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into() })
     }
 

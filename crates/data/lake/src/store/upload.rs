@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use object_store::buffered::BufWriter;
+use store::paced::PacedFile;
 use tokio::io::AsyncWriteExt;
 
-use super::paced::PacedFile;
 use crate::error::{LakeError, Result};
 
 /// No reader sees the file before [`Upload::finish`].

@@ -1,12 +1,12 @@
 //! Writes and reads large files of a directory in small pieces, with pauses for a broker on the same disk.
 //!
 //! A disk completes a flush only after all earlier writes. A large file that is flushed at once therefore stalls the broker's producers.
-//! All functions block their thread, which belongs to a single table or a single merge.
+//! All functions block their thread, which belongs to a single table, merge or upload.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{Advice, fadvise};
 
@@ -15,7 +15,7 @@ const PIECE_BYTES_MIN: usize = 256 << 10;
 const PIECE_BYTES_MAX: usize = 8 << 20;
 /// A disk with a high latency gets pieces that reach 64 MB/s. A rate above the disk's bandwidth would grow each piece to the maximum.
 const BYTES_PER_MICROSECOND: u128 = 64;
-/// The lake uses a third of the disk's time.
+/// A file uses a third of the disk's time.
 const PAUSE_FACTOR: u32 = 2;
 /// A single stall of the disk must not delay a query three times as long.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
@@ -61,15 +61,17 @@ pub struct PacedFile {
 }
 
 impl PacedFile {
-    /// Also creates the file's folder. `path` must be a name that no other writer uses.
+    /// Also creates the file's folder.
     pub fn create(path: &Path) -> io::Result<PacedFile> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let mut unfinished = path.to_owned();
-        unfinished.as_mut_os_string().push("#1");
+        // A crash can leave an unfinished file for the same path.
+        unfinished.as_mut_os_string().push(format!("#{}", UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()));
         let file = File::create_new(&unfinished)?;
         Ok(PacedFile { file, path: path.to_owned(), unfinished, pace: Pace::START, unflushed_bytes: 0 })
     }
 
+    /// Returns the name that the finished file has.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -90,14 +92,14 @@ impl PacedFile {
     pub fn finish(&self) -> io::Result<()> {
         self.file.sync_all()?;
         fs::rename(&self.unfinished, &self.path)?;
-        // The file's folder may be new in the table's folder, also if a killed process has created it.
+        // The file's folder may be new, also if a killed process has created it.
         self.path.ancestors().skip(1).take(2).try_for_each(|folder| File::open(folder)?.sync_all())
     }
 }
 
 impl Drop for PacedFile {
     fn drop(&mut self) {
-        // If this fails for an unfinished file, the next writer of the table deletes it.
+        // If this fails for an unfinished file, the next writer of the folder deletes it.
         let _ = fs::remove_file(&self.unfinished);
     }
 }

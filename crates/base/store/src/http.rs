@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use http_body_util::BodyExt;
 use hyper::Uri;
+use hyper::body::Body;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue};
 use hyper_util::rt::TokioIo;
@@ -24,6 +25,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// S3 closes connections that are idle for about 20 s.
 const IDLE_MAX: Duration = Duration::from_secs(15);
+/// A larger response gets its memory only as its bytes arrive.
+const RESERVED_BYTES_MAX: u64 = 8 << 20;
 
 #[derive(Debug)]
 pub struct Connector;
@@ -64,7 +67,7 @@ impl HttpService for Client {
         let limit = TIMEOUT + Duration::from_secs((request.body().content_length() >> 18) as u64);
         let response = within(limit, HttpErrorKind::Request, sender.send_request(in_origin_form(request))).await?;
         let (head, mut body) = response.into_parts();
-        let mut content = Vec::new();
+        let mut content = Vec::with_capacity(body.size_hint().lower().min(RESERVED_BYTES_MAX) as usize);
         while let Some(frame) =
             within(TIMEOUT, HttpErrorKind::Interrupted, async { body.frame().await.transpose() }).await?
         {

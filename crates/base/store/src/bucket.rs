@@ -1,0 +1,180 @@
+//! A prefix in a bucket of S3, GCS or Azure.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::buffered::BufWriter;
+use object_store::path::Path;
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+use tokio::io::AsyncWriteExt;
+
+use crate::secrets::Secrets;
+use crate::{Access, Listed, Store, StoreError, Upload, async_trait, providers, relative, within};
+
+const PART_BYTES: usize = 8 << 20;
+const PARTS_IN_FLIGHT_MAX: usize = 3;
+/// The bytes that a call of unknown size may wait for. The HTTP client notices a silent server earlier.
+const PENDING_BYTES: usize = PART_BYTES * PARTS_IN_FLIGHT_MAX;
+const PROBE: &str = "versions.probe";
+
+#[derive(Clone)]
+pub(crate) struct Bucket {
+    objects: Arc<dyn ObjectStore>,
+    prefix: Path,
+    secrets: Arc<Secrets>,
+    access: Access,
+    /// GCS gives each object a version, also if it keeps no old versions.
+    always_has_versions: bool,
+}
+
+impl Bucket {
+    pub(crate) fn new(url: &str, options: &[(String, String)], access: Access) -> Result<Bucket, StoreError> {
+        let (settings, mut options) = (providers::settings(url, options), options.to_vec());
+        // SHA-256 of the content costs more CPU than the rest of an upload. TLS protects the content.
+        if url.starts_with("s3") && !settings.iter().any(|(name, _)| name.ends_with("unsigned_payload")) {
+            options.push(("unsigned_payload".into(), "true".into()));
+        }
+        // The callers repeat their calls, and must report an outage early.
+        let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(10), ..RetryConfig::default() };
+        Ok(Bucket {
+            objects: providers::connect(url, &options, retry)?,
+            prefix: relative(url.splitn(4, '/').nth(3).unwrap_or_default())?,
+            secrets: Arc::new(Secrets::of(&settings)),
+            access,
+            always_has_versions: url.starts_with("gs"),
+        })
+    }
+
+    fn path(&self, key: &str) -> Result<Path, StoreError> {
+        Ok(self.prefix.parts().chain(relative(key)?.parts()).collect())
+    }
+
+    async fn call<T>(
+        &self,
+        key: &str,
+        bytes: usize,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, StoreError> {
+        within(key, bytes, request).await?.map_err(|error| {
+            let why = self.secrets.hide(&error);
+            // The errors of listings and uploads have no kind, so only the text shows the status.
+            let says = |texts: [&str; 2]| texts.iter().any(|text| why.contains(text));
+            match error {
+                Error::NotFound { .. } if !says(["NoSuchBucket", "ContainerNotFound"]) => {
+                    StoreError::NotFound(key.into())
+                }
+                _ if says(["401 Unauthorized", "403 Forbidden"]) => StoreError::Denied(why),
+                _ => StoreError::Failed(why),
+            }
+        })
+    }
+}
+
+#[async_trait]
+impl Store for Bucket {
+    async fn get(&self, key: &str) -> Result<Bytes, StoreError> {
+        let path = self.path(key)?;
+        self.call(key, PENDING_BYTES, async { self.objects.get(&path).await?.bytes().await }).await
+    }
+
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        let (end, bytes) = (range.end, (range.end - range.start) as usize);
+        let content = self.call(key, bytes, self.objects.get_range(&self.path(key)?, range)).await?;
+        let too_short = || StoreError::Failed(format!("`{key}` has less than {end} bytes"));
+        (content.len() == bytes).then_some(content).ok_or_else(too_short)
+    }
+
+    async fn put(&self, key: &str, content: Bytes) -> Result<(), StoreError> {
+        self.access.check_write()?;
+        self.call(key, content.len(), self.objects.put(&self.path(key)?, content.into())).await.map(drop)
+    }
+
+    async fn upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError> {
+        self.access.check_write()?;
+        let writer = BufWriter::with_capacity(self.objects.clone(), self.path(key)?, PART_BYTES);
+        let writer = Some(writer.with_max_concurrency(PARTS_IN_FLIGHT_MAX));
+        Ok(Box::new(BucketUpload { bucket: self.clone(), key: key.into(), writer }))
+    }
+
+    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError> {
+        let (mut objects, mut listed) = (self.objects.list(Some(&self.path(prefix)?)), Vec::new());
+        while let Some(object) = self.call(prefix, 0, objects.try_next()).await? {
+            let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
+            listed.extend(key.map(|key| Listed { key: key.into(), bytes: object.size }));
+        }
+        listed.sort();
+        Ok(listed)
+    }
+
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError> {
+        let listed =
+            self.call(prefix, PENDING_BYTES, self.objects.list_with_delimiter(Some(&self.path(prefix)?))).await?;
+        let mut names: Vec<String> = listed.common_prefixes.iter().filter_map(Path::filename).map(Into::into).collect();
+        names.sort();
+        Ok(names)
+    }
+
+    async fn delete(&self, keys: &[String]) -> Result<(), StoreError> {
+        self.access.check_write()?;
+        let Some(first) = keys.first() else { return Ok(()) };
+        let paths = keys.iter().map(|key| self.path(key)).collect::<Result<Vec<_>, _>>()?;
+        let mut deleted = self.objects.delete_stream(stream::iter(paths).map(Ok).boxed());
+        loop {
+            match self.call(first, 0, deleted.try_next()).await {
+                Ok(Some(_)) | Err(StoreError::NotFound(_)) => {}
+                end => return end.map(drop),
+            }
+        }
+    }
+
+    async fn keeps_versions(&self) -> Result<bool, StoreError> {
+        self.access.check_write()?;
+        let path = self.path(PROBE)?;
+        let version = self.call(PROBE, 0, self.objects.put(&path, Bytes::new().into())).await?.version;
+        self.delete(&[PROBE.into()]).await?;
+        if !self.always_has_versions {
+            return Ok(version.is_some_and(|version| version != "null"));
+        }
+        match self.call(PROBE, 0, self.objects.get_opts(&path, GetOptions { version, ..GetOptions::default() })).await {
+            Err(StoreError::NotFound(_)) => Ok(false),
+            old => old.map(|_| true),
+        }
+    }
+}
+
+struct BucketUpload {
+    bucket: Bucket,
+    key: String,
+    /// `None` once `finish` has begun, which cleans up after its own errors.
+    writer: Option<BufWriter>,
+}
+
+#[async_trait]
+impl Upload for BucketUpload {
+    async fn write(&mut self, part: Bytes) -> Result<(), StoreError> {
+        let writer = self.writer.as_mut().expect("only the end of the upload takes the writer");
+        self.bucket.call(&self.key, PENDING_BYTES, writer.put(part)).await
+    }
+
+    async fn finish(mut self: Box<Self>) -> Result<(), StoreError> {
+        let mut writer = self.writer.take().expect("only the end of the upload takes the writer");
+        let finished =
+            async { writer.shutdown().await.map_err(|why| Error::Generic { store: "upload", source: why.into() }) };
+        self.bucket.call(&self.key, PENDING_BYTES, finished).await
+    }
+}
+
+impl Drop for BucketUpload {
+    fn drop(&mut self) {
+        if let (Some(mut writer), Ok(runtime)) = (self.writer.take(), tokio::runtime::Handle::try_current()) {
+            // If this fails, only a lifecycle rule of the bucket deletes the parts.
+            runtime.spawn(async move { within("", 0, writer.abort()).await });
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Object stores: a directory, S3, GCS or Azure.
+//!
+//! The tier uses the trait [`Store`], which the cluster simulation also implements. The lake needs conditional writes, so it uses
+//! [`connect`] and [`paced`] directly.
+
+mod bucket;
+mod directory;
+mod http;
+pub mod paced;
+mod providers;
+mod secrets;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use async_trait::async_trait;
+use bytes::Bytes;
+use object_store::path::Path;
+pub use providers::connect;
+pub use secrets::printable;
+
+/// Why a call has failed. No message contains a credential.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StoreError {
+    /// The store has no object with this key.
+    #[error("the store has no object `{0}`")]
+    NotFound(String),
+    /// The URL or an option is wrong, so it is useless to repeat the call.
+    #[error("cannot open the store: {0}")]
+    Invalid(String),
+    /// The store has rejected the credentials.
+    #[error("the store denies access: {0}. Check the credentials and their permissions")]
+    Denied(String),
+    /// The call for this key took too long. A write can still complete later.
+    #[error("the request for `{0}` timed out. Check that the store is running and reachable")]
+    TimedOut(String),
+    /// Any other failure. A write may have completed, or can still complete later.
+    #[error("the store failed: {0}. Check its address, and that it is running and has space")]
+    Failed(String),
+}
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Listed {
+    /// The whole key, with the prefix. The key of an unfinished file in a directory ends with `#` and a number.
+    pub key: String,
+    /// The size of the object.
+    pub bytes: u64,
+}
+
+/// The objects below a URL. Every call has a timeout.
+///
+/// A key is a relative path such as `a/b/c`. A prefix names a whole folder, with or without a final `/`. The empty prefix names all objects.
+#[async_trait]
+pub trait Store: Send + Sync {
+    /// Returns a whole object.
+    async fn get(&self, key: &str) -> Result<Bytes, StoreError>;
+
+    /// Returns exactly these bytes of an object. Fails if the object is shorter.
+    async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, StoreError>;
+
+    /// Creates or replaces an object, atomically and durably.
+    async fn put(&self, key: &str, content: Bytes) -> Result<(), StoreError>;
+
+    /// Like [`Store::put`], for an object that is written in parts.
+    async fn upload(&self, key: &str) -> Result<Box<dyn Upload>, StoreError>;
+
+    /// Returns all objects below a prefix, sorted by key. It includes the unfinished files of a directory, so that callers can delete them.
+    async fn list(&self, prefix: &str) -> Result<Vec<Listed>, StoreError>;
+
+    /// Returns the sorted names of the folders directly below a prefix, without the prefix.
+    async fn folders(&self, prefix: &str) -> Result<Vec<String>, StoreError>;
+
+    /// Deletes the objects that exist, durably and in any order.
+    async fn delete(&self, keys: &[String]) -> Result<(), StoreError>;
+
+    /// Returns whether the bucket keeps deleted objects as old versions. It finds out by writing and deleting an empty object.
+    async fn keeps_versions(&self) -> Result<bool, StoreError>;
+}
+
+impl std::fmt::Debug for dyn Store {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("Store")
+    }
+}
+
+/// An object that no reader sees yet. Dropping it deletes its parts. Drop it after any error.
+#[async_trait]
+pub trait Upload: Send {
+    /// Appends bytes. It waits while the store is behind, which limits the memory.
+    async fn write(&mut self, part: Bytes) -> Result<(), StoreError>;
+
+    /// Publishes the object atomically and durably.
+    async fn finish(self: Box<Self>) -> Result<(), StoreError>;
+}
+
+/// Returns the store at a URL: `file://` or a path, `s3://`, `gs://`, `az://` or `abfss://`. [`connect`] describes the options.
+///
+/// It sends no request, so it succeeds while the store is absent. The first write creates a directory.
+pub fn open(url: &str, options: &[(String, String)]) -> Result<Arc<dyn Store>, StoreError> {
+    Access::Write.open(url, options)
+}
+
+/// Like [`open`], but all changes fail. A missing directory fails each call.
+pub fn open_read_only(url: &str, options: &[(String, String)]) -> Result<Arc<dyn Store>, StoreError> {
+    Access::Read.open(url, options)
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Access {
+    Read,
+    Write,
+}
+
+impl Access {
+    fn open(self, url: &str, options: &[(String, String)]) -> Result<Arc<dyn Store>, StoreError> {
+        Ok(match url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")) {
+            // `s3:/bucket` is a mistake, not a relative path.
+            None if url.contains(":/") => Arc::new(bucket::Bucket::new(url, options, self)?),
+            path => Arc::new(directory::Directory::new(path.unwrap_or(url), self)?),
+        })
+    }
+
+    fn check_write(self) -> Result<(), StoreError> {
+        (self == Access::Write).then_some(()).ok_or_else(|| StoreError::Invalid("it is read-only".into()))
+    }
+}
+
+/// Rejects `..`, so that a manifest cannot name an object outside of the store.
+fn relative(key: &str) -> Result<Path, StoreError> {
+    Path::parse(key).map_err(|_| StoreError::Invalid(format!("{key:?} is not a valid path")))
+}
+
+/// Gives a step 30 seconds, and a second more for each 256 KiB.
+async fn within<T>(key: &str, bytes: usize, step: impl Future<Output = T>) -> Result<T, StoreError> {
+    let limit = Duration::from_secs(30 + (bytes >> 18) as u64);
+    tokio::time::timeout(limit, step).await.map_err(|_| StoreError::TimedOut(key.into()))
+}

@@ -1,0 +1,95 @@
+//! The clients for S3, GCS and Azure, and their settings.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use hyper::Uri;
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{ObjectStore, RetryConfig};
+
+use crate::secrets::Secrets;
+use crate::{StoreError, http, printable};
+
+/// Returns the client for the bucket of a URL, without a request. Its keys are relative to the bucket.
+///
+/// `options` have the names of `object_store`, with `_` or `.` between words. They override the provider's environment variables.
+pub fn connect(
+    url: &str,
+    options: &[(String, String)],
+    retry: RetryConfig,
+) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    if printable(url) != url {
+        let why = "its URL contains a login or a query. Put credentials into the provider's environment variables";
+        return Err(StoreError::Invalid(why.into()));
+    }
+    let settings = settings(url, options);
+    settings.iter().try_for_each(|(name, value)| check(name, value))?;
+    // The builders have the same methods, but no common trait.
+    macro_rules! build {
+        ($builder:ty) => {{
+            let mut builder =
+                <$builder>::from_env().with_url(url).with_http_connector(http::Connector).with_retry(retry);
+            for (name, value) in options {
+                builder = builder.with_config(option(name)?, value);
+            }
+            Ok(Arc::new(builder.build().map_err(|why| StoreError::Invalid(Secrets::of(&settings).hide(&why)))?))
+        }};
+    }
+    match provider(url) {
+        Some("AWS_") => build!(AmazonS3Builder),
+        Some("GOOGLE_") => build!(GoogleCloudStorageBuilder),
+        Some(_) => build!(MicrosoftAzureBuilder),
+        None => Err(StoreError::Invalid("use a directory, or a URL with s3://, gs://, az:// or abfss://".into())),
+    }
+}
+
+/// Returns the start of the names of the provider's environment variables.
+fn provider(url: &str) -> Option<&'static str> {
+    match url.split_once("://")?.0 {
+        "s3" | "s3a" => Some("AWS_"),
+        "gs" => Some("GOOGLE_"),
+        "az" | "abfs" | "abfss" => Some("AZURE_"),
+        _ => None,
+    }
+}
+
+/// Returns the provider's environment variables and the options, with names in the form `access_key_id`.
+pub(crate) fn settings(url: &str, options: &[(String, String)]) -> Vec<(String, String)> {
+    let variables =
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let variables = variables.filter(|(name, _)| provider(url).is_some_and(|start| name.starts_with(start)));
+    variables.chain(options.iter().cloned()).map(|(name, value)| (normalized(&name), value)).collect()
+}
+
+fn normalized(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['.', '-'], "_")
+}
+
+fn option<Key: FromStr>(name: &str) -> Result<Key, StoreError> {
+    let unknown = |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/tiering.md"));
+    normalized(name).parse().map_err(unknown)
+}
+
+/// Rejects the values that make `object_store` panic when it signs a request.
+fn check(name: &str, value: &str) -> Result<(), StoreError> {
+    let ends_with = |ends: &[&str]| ends.iter().any(|end| name.ends_with(end));
+    let is_endpoint = ends_with(&["endpoint", "endpoint_url", "endpoint_url_s3"]) && !name.contains("use_");
+    let is_name = value.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+    let rule = if is_endpoint && !is_http_url(value) {
+        "must have the form https://HOST or http://HOST:PORT, without a login"
+    } else if ends_with(&["region", "account_name"]) && !is_name {
+        "must contain only letters, digits and hyphens"
+    } else if ends_with(&["key_id", "token"]) && value.contains(char::is_control) {
+        "must not contain a line break"
+    } else {
+        return Ok(());
+    };
+    Err(StoreError::Invalid(format!("`{name}` {rule}")))
+}
+
+fn is_http_url(value: &str) -> bool {
+    let is_http = value.parse::<Uri>().is_ok_and(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
+    is_http && object_store::signer::Url::parse(value).is_ok() && printable(value) == value
+}
