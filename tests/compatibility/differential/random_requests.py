@@ -114,7 +114,9 @@ class Generator:
         if self.version in field.nullable and self.draw.random() < NULL_SHARE:
             return None
         if field.is_array:
-            return [self.one(field) for _ in range(self.draw.choice([0, 1, 1, 1, 2, 3]))]
+            elements = [self.one(field) for _ in range(self.draw.choice([0, 1, 1, 1, 2, 3]))]
+            # A topic can repeat too, and the broker closes a connection that names a partition five times (docs/client-budgets.md).
+            return list(dict.fromkeys(elements)) if field.name == "partition_indexes" else elements
         return self.one(field)
 
     def one(self, field):
