@@ -13,6 +13,7 @@ use crate::monitoring::Monitoring;
 use crate::network::Peer;
 use crate::node::Node;
 use crate::partitions::fetch_sessions::{PartitionKey, TopicKey};
+use crate::partitions::tier::TierReader;
 use crate::partitions::{Partition, Partitions};
 use crate::security::Security;
 use crate::security::access::Access;
@@ -34,6 +35,10 @@ impl Broker {
     /// Returns the current permissions of a client. A denial names `api` in the log.
     pub(crate) fn access(&self, peer: &Arc<Peer>, api: ApiKey) -> Access {
         Access::of(&self.node, self.security.authorizer.as_ref(), peer, api)
+    }
+
+    pub(crate) fn reader(&self) -> TierReader<'_> {
+        TierReader { node: &self.node, tier: &self.partitions.tier }
     }
 
     /// Returns a partition that this broker leads.

@@ -90,6 +90,7 @@ pub mod segment;
 mod cleaner;
 mod error;
 mod flipped_bit;
+mod history;
 mod ids;
 mod journal;
 mod log;
@@ -103,12 +104,13 @@ pub use cleaner::{Cleaned, Cleaner, CleanerSettings, CompactionRules, Unreadable
 pub use error::{AppendError, DeletionError, ReadError, StorageError};
 pub use files::producer_snapshot::ProducerEntry;
 pub use files::transaction_index::AbortedTransaction;
+pub use history::History;
 pub use ids::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AcceptedLoss, AppendInfo, Appended, Applied, ErasureError, LeadershipError, Log, LogConfig, LogCounts, LogSlice,
-    NextMessage, Offer, OffsetSpec, Position, ReadLimit, ReadRequest, Repair, Scan, SliceData, TailBytes,
-    TimestampOffset, Watch,
+    AcceptedLoss, AppendInfo, Appended, Applied, ErasureError, Export, ExportError, Exported, INFLATED_BYTES_MAX,
+    LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, Offer, OffsetSpec, Position, ReadLimit,
+    ReadRequest, Repair, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
     ColdReads, DestageMode, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock,

@@ -36,6 +36,7 @@ use crate::node::memory::{MemoryShares, inflated_bytes};
 use crate::node::outgoing::{Outgoing, Route};
 use crate::node::{Node, StartError};
 use crate::partitions::Partitions;
+use crate::partitions::tier::start::Starts;
 use crate::security::Security;
 use crate::security::audit::AuditTrail;
 use crate::security::certificates::Certificates;
@@ -154,6 +155,7 @@ impl Assembly<'_> {
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             health: Default::default(),
+            tier_store: options.tier_store.clone().map(Into::into).unwrap_or_default(),
             loggers: options.loggers.clone(),
             stopping,
         });
@@ -189,6 +191,7 @@ fn publisher(
         partitions: Arc::clone(&broker.partitions.served),
         replicas: Arc::clone(&broker.partitions.replicas),
         erasures: Arc::clone(&broker.partitions.erasures),
+        tier: Arc::clone(&broker.partitions.tier),
         groups: Arc::clone(&broker.coordinators.groups),
         transactions: Arc::clone(&broker.coordinators.transactions),
         share_states: Arc::clone(&broker.coordinators.share_states),
@@ -197,6 +200,8 @@ fn publisher(
         published,
         events,
         unusable: HashMap::default(),
+        cluster_id: broker.node.cluster_id.clone(),
+        starts: Starts::new(&broker.partitions.tier),
     }
 }
 

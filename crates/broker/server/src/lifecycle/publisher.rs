@@ -17,6 +17,7 @@ use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
 use protocol::Uuid;
+use protocol::messages::TierPointer;
 use quorum::{CommittedImage, MetadataListener, watch};
 use replica::Witnessed;
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
@@ -31,10 +32,12 @@ use crate::log_dirs::log_settings;
 use crate::membership::assignments::Event;
 use crate::membership::{Incarnation, stored_epoch};
 use crate::node::internal_topics::METADATA;
-use crate::node::{overrides_in, topic_settings};
+use crate::node::{Node, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
-use crate::partitions::{Partition, ServedPartitions, in_sync_min};
+use crate::partitions::tier::start::{Starts, TieredLog};
+use crate::partitions::tier::start_loads::{self, Answer};
+use crate::partitions::{Partition, Partitions, ServedPartitions, Tiered, in_sync_min};
 use crate::security::quotas::Quotas;
 
 /// The delay before an unusable log is tried again.
@@ -46,6 +49,8 @@ pub(crate) enum Update {
     Metadata(Arc<CommittedImage>, Option<Delta>),
     /// A log directory went offline.
     Offline(Arc<LogDir>),
+    /// A tiered partition needs another check.
+    Tier(Answer),
 }
 
 /// The queue between the quorum and the publisher.
@@ -72,6 +77,12 @@ impl Queue {
             }
         };
         dir.when_offline(Box::new(report));
+    }
+
+    /// Passes the answers of the store to the publisher.
+    pub(crate) fn watch_tier(self: &Arc<Self>, node: &Arc<Node>, partitions: &Partitions) {
+        let queue = Arc::clone(self);
+        start_loads::start(node, partitions, Box::new(move |answer| queue.send(Update::Tier(answer))));
     }
 
     /// Closes the queue. The publisher ends after the queued events.
@@ -101,6 +112,7 @@ pub(crate) struct Publisher {
     pub(crate) partitions: Arc<ServedPartitions>,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) erasures: Arc<Erasures>,
+    pub(crate) tier: Arc<crate::partitions::tier::Tier>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     pub(crate) share_states: Arc<ShareStates>,
@@ -111,6 +123,8 @@ pub(crate) struct Publisher {
     pub(crate) events: UnboundedSender<Event>,
     /// Partitions whose logs are unusable. They are retried.
     pub(crate) unusable: HashMap<(Uuid, i32), Unusable>,
+    pub(crate) cluster_id: String,
+    pub(crate) starts: Starts,
 }
 
 /// A partition whose log is unusable.
@@ -129,6 +143,7 @@ impl Publisher {
             match update {
                 None => self.retry(),
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
+                Some(Update::Tier(answer)) => self.apply_answer(answer),
                 Some(Update::Metadata(image, delta)) => {
                     stored_epoch::update(&self.directories, self.incarnation, &image.image);
                     if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
@@ -143,6 +158,7 @@ impl Publisher {
                     // Older metadata contains the leaderships of the previous process, and may lack partitions that are on disk.
                     has_partitions |= self.incarnation.registration(&image.image).is_some();
                     if has_partitions && delta.as_ref().is_none_or(|delta| delta.erasures_changed) {
+                        self.tier.forget_chunks();
                         self.erasures.hide(&image.image, &self.directories);
                     }
                     // A coordinator that starts with this image must already know its topics.
@@ -190,6 +206,15 @@ impl Publisher {
         }
     }
 
+    fn apply_answer(&mut self, Answer { id: (topic_id, number), loaded, checked }: Answer) {
+        let committed = self.published.get();
+        let Some(topic) = committed.image.topics.by_id(topic_id) else { return };
+        self.starts.receive((topic_id, number), loaded);
+        self.apply_partitions(&committed, topic, &BTreeSet::from([number]), false);
+        self.starts.loaded = None;
+        drop(checked);
+    }
+
     /// Stops serving all partitions in a log directory.
     fn remove_directory(&mut self, dir: &Arc<LogDir>) {
         for partition in self.partitions.remove_in(dir) {
@@ -221,9 +246,11 @@ impl Publisher {
             self.transactions.apply_settings(&self.config.load(), &committed.image);
         }
         self.delete_topics(delta);
-        for (topic_id, numbers) in &delta.changed_partitions {
-            if let Some(topic) = committed.image.topics.by_id(*topic_id) {
-                self.apply_partitions(committed, topic, numbers, true);
+        for (changed, may_be_new) in [(&delta.changed_partitions, true), (&delta.tiers_changed, false)] {
+            for (topic_id, numbers) in changed {
+                if let Some(topic) = committed.image.topics.by_id(*topic_id) {
+                    self.apply_partitions(committed, topic, numbers, may_be_new);
+                }
             }
         }
         self.replicas.brokers_changed(&committed.image, &delta.changed_brokers);
@@ -300,6 +327,7 @@ impl Publisher {
     /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the log to delete.
     fn remove_replica(&mut self, topic: &Topic, number: i32) -> Option<Arc<Log>> {
         self.unusable.remove(&(topic.id, number));
+        self.starts.forget((topic.id, number));
         let name = TopicPartition::new(Arc::clone(&topic.name), number);
         // The role ends first, because the disk of a copy can be slow.
         let ended = self.end_role(topic, number);
@@ -416,10 +444,40 @@ impl Publisher {
             self.stop_leading(topic, number);
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
-        let (name, replica) = (log.id().topic_partition(), self.begin_role(assigned, &log, &directory)?);
-        self.serve(assigned, log, directory, replica);
+        let name = log.id().topic_partition();
+        let tiered = Tiered::in_image(&assigned.committed.image, &self.cluster_id, (topic.id, number));
+        if let Some(tiered) = tiered.filter(|_| !self.is_witness()) {
+            self.apply_tiered(assigned, &log, directory, tiered)?;
+        } else {
+            log.set_tier(0, 0);
+            let replica = self.begin_role(assigned, &log, &directory, None)?;
+            self.serve(assigned, log, directory, replica, None);
+        }
         // No reader uses the former directory any more.
         former.iter().for_each(|former| delete_former(former, &name));
+        Ok(())
+    }
+
+    /// Readers and followers learn a pointer before local retention uses it.
+    fn apply_tiered(
+        &self,
+        assigned: &Assigned<'_>,
+        log: &Arc<Log>,
+        directory: OpenDirectory,
+        tiered: Tiered,
+    ) -> Result<(), AppendError> {
+        let (Assigned { topic, number, known, .. }, node_id, start) = (*assigned, self.node_id, tiered.pointer.start);
+        let checked = TieredLog { id: (topic.id, number), tiered: &tiered, known, node_id, log, directory: &directory };
+        let stored_end = self.starts.check(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)))?;
+        if stored_end.is_some() {
+            let replica = self.begin_role(assigned, log, &directory, Some(&tiered.pointer))?;
+            self.serve(assigned, Arc::clone(log), directory, replica, Some(tiered));
+            if known.leader == node_id {
+                // Retention deletes the segments after a failure too. A follower first compares its log with the leader's.
+                let _ = log.follow_log_start(start);
+            }
+        }
+        log.set_tier(start, stored_end.unwrap_or(0));
         Ok(())
     }
 
@@ -429,6 +487,7 @@ impl Publisher {
         assigned: &Assigned<'_>,
         log: &Arc<Log>,
         directory: &OpenDirectory,
+        pointer: Option<&TierPointer>,
     ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
         let Assigned { committed, topic, settings, number, known, .. } = *assigned;
         complete_truncation(log, directory, known.leader_epoch)?;
@@ -437,7 +496,7 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
-        let role = Role::of(&committed.image, number, known, settings, &self.config.load());
+        let role = Role::of(&committed.image, number, known, settings, &self.config.load(), pointer);
         Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
     }
 
@@ -448,6 +507,7 @@ impl Publisher {
         log: Arc<Log>,
         directory: OpenDirectory,
         replica: Option<Arc<LocalReplica>>,
+        tiered: Option<Tiered>,
     ) {
         let Assigned { topic, settings, number, known, .. } = *assigned;
         let leads = known.leading_broker() == Some(self.node_id);
@@ -463,7 +523,9 @@ impl Publisher {
             in_sync_min: in_sync_min(settings, known),
             meter: self.partitions.meter(topic.id, number),
             empty_run: Arc::default(),
+            tiered: self.partitions.in_any_role(topic.id, number).map(|it| Arc::clone(&it.tiered)).unwrap_or_default(),
         };
+        partition.tiered.store(tiered.map(Arc::new));
         let has_enough_in_sync = partition.has_enough_in_sync();
         self.partitions.put(topic.id, number, Arc::new(partition));
         if leads && let Some(coordinators) = self.coordinators_of(&topic.name) {
@@ -519,7 +581,9 @@ impl Publisher {
     fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
         let Assigned { topic, settings, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
-        let config = log_settings::of_topic(&topic.name, settings, &self.inflated_bytes);
+        let mut config = log_settings::of_topic(&topic.name, settings, &self.inflated_bytes);
+        let generation = replica.committed.image.tiers.generation(topic.id);
+        config.local_retention = generation.map(|_| log_settings::local_retention(settings));
         let config = if self.is_witness() { log_settings::of_witness(config) } else { config };
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();

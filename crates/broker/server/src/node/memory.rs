@@ -27,6 +27,8 @@ pub(crate) struct MemoryShares {
     pub(crate) response_bytes: usize,
     /// Old records that are read from disk for clients.
     pub(crate) cold_read_bytes: usize,
+    /// Chunks from the tier. Its manifests and its indexes each get a further quarter of this.
+    pub(crate) tier_bytes: usize,
     /// The keys of a log during compaction.
     pub(crate) compaction_bytes: usize,
     /// The number of idle connections that can be open.
@@ -46,6 +48,7 @@ impl MemoryShares {
             result_bytes: share(16, 8, 256),
             response_bytes: share(8, 8, 256),
             cold_read_bytes: share(16, 4, 64),
+            tier_bytes: share(16, 8, 512),
             compaction_bytes: share(16, 4, 4096),
             connections: usize::try_from(memory_bytes / CONNECTION_SHARE).unwrap_or(usize::MAX),
         }
@@ -86,6 +89,7 @@ mod tests {
                 result_bytes,
                 response_bytes,
                 cold_read_bytes,
+                tier_bytes,
                 compaction_bytes,
                 connections: _,
             } = MemoryShares::of(memory * MIB);
@@ -93,6 +97,7 @@ mod tests {
                 [journal_queue_bytes, request_bytes, result_bytes, response_bytes, cold_read_bytes, compaction_bytes];
             let sum = tail_bytes + parts.iter().sum::<usize>() as u64;
             assert!(sum <= memory * MIB * 5 / 8, "{memory} MiB: {sum}");
+            assert!(sum + tier_bytes as u64 * 3 / 2 <= memory * MIB * 3 / 4, "{memory} MiB with a tier");
         }
     }
 }

@@ -4,11 +4,15 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use arc_swap::ArcSwapOption;
 use host::HashMap;
 use host::threads::{Mutex, RwLock};
+use metadata::Image;
+use protocol::messages::TierPointer;
 use protocol::{ErrorCode, Uuid};
 use replica::Replica;
 use storage::{AbortedTransaction, Log, LogDir, LogSlice, ReadLimit, ReadRequest};
+use tier::Folder;
 use tokio::time::Instant;
 
 use crate::log_dirs::acknowledgements::Acknowledgements;
@@ -38,6 +42,27 @@ pub(crate) struct Partition {
     pub(crate) meter: Arc<PartitionMeter>,
     /// The offsets of the empty batches that a fetch has skipped last. The next fetch need not read them again.
     pub(crate) empty_run: Arc<Mutex<Range<i64>>>,
+    /// Shared with the earlier entries of the partition, because requests hold them while local retention continues.
+    pub(crate) tiered: Arc<ArcSwapOption<Tiered>>,
+}
+
+/// The committed state of a partition's tier.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Tiered {
+    pub(crate) folder: Folder,
+    pub(crate) pointer: TierPointer,
+}
+
+impl Tiered {
+    /// Returns `None` until the first leader of a tiered partition has committed a pointer.
+    pub(crate) fn in_image(image: &Image, cluster_id: &str, (topic_id, number): (Uuid, i32)) -> Option<Tiered> {
+        let pointer = image.tiers.pointer(topic_id, number)?.clone();
+        Some(Tiered { folder: Folder::new(cluster_id, topic_id, image.tiers.generation(topic_id)?, number), pointer })
+    }
+
+    pub(crate) fn has_records(&self) -> bool {
+        self.pointer.start < self.pointer.end
+    }
 }
 
 /// Returns the number of in-sync replicas that acks=all requires: `min.insync.replicas`, but at most the number of replicas.
@@ -51,9 +76,22 @@ pub(crate) struct PartitionRead {
     pub(crate) slice: LogSlice,
     /// The aborted transactions of the batches. `None` unless the reader sees only committed records.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
+    /// `None` if the read has not needed the tier.
+    pub(crate) tiered: Option<super::tier::TierUse>,
 }
 
 impl Partition {
+    /// Returns the newest pointer. It covers all records that local retention had deleted before this call.
+    pub(crate) fn tier(&self) -> Option<Arc<Tiered>> {
+        self.tiered.load_full()
+    }
+
+    /// Returns the log start offset that clients and followers see. The log itself knows only its first local offset.
+    pub(crate) fn log_start_offset(&self) -> i64 {
+        let local_start = self.log.log_start_offset();
+        self.tiered.load().as_ref().map_or(local_start, |tiered| tiered.pointer.start)
+    }
+
     /// Checks a request against the rules of the replication. A single replica passes all checks.
     pub(crate) fn check(&self, check: impl FnOnce(&Replica) -> Result<(), ErrorCode>) -> Result<(), ErrorCode> {
         self.replica.as_ref().map_or(Ok(()), |replica| replica.check(check))
@@ -70,18 +108,18 @@ impl Partition {
         is_readable.then_some(()).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// Reads records for Fetch and ShareFetch. Waits for the disk if the offset [is cold](Log::is_cold).
+    /// Reads local records. Requests use `TierReader::read`. Waits for the disk if the offset [is cold](Log::is_cold).
     ///
     /// # Errors
     /// The error of [`check_readable`](Partition::check_readable), or else that of the log.
-    pub(crate) fn read(&self, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
+    pub(super) fn read(&self, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
         let read = match request.up_to {
             ReadLimit::LastStable => self.log.read_with_aborted(request).map(|(slice, aborted)| (slice, Some(aborted))),
             _ => self.log.read(request).map(|slice| (slice, None)),
         };
         // Check after the read, because a truncation by the next leader can overtake it.
         self.check_readable()?;
-        read.map(|(slice, aborted)| PartitionRead { slice, aborted }).map_err(|error| error.code())
+        read.map(|(slice, aborted)| PartitionRead { slice, aborted, tiered: None }).map_err(|error| error.code())
     }
 
     /// Whether acks=all requests are accepted.

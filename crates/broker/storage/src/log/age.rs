@@ -143,7 +143,8 @@ fn start_of(data: &SliceData, len: usize) -> Option<Bytes> {
     }
 }
 
-fn timestamp_at(offset: i64, header: &BatchHeader, data: &SliceData) -> i64 {
+/// Returns the timestamp of the first message from `offset` on in the first batch of `data`. It can be a second too early.
+pub fn timestamp_at(offset: i64, header: &BatchHeader, data: &SliceData) -> i64 {
     // Compaction can replace the base timestamp with a delete horizon, which is later than all records (KIP-534).
     if header.timestamp_type() == TimestampType::LogAppendTime || header.base_timestamp > header.max_timestamp {
         return header.max_timestamp;

@@ -8,7 +8,7 @@ use crate::cleaner::CompactionRules;
 use crate::segment::RollRules;
 
 /// Largest size of a decompressed batch, in bytes.
-pub(crate) const INFLATED_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub const INFLATED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The topic settings that apply to a partition's log.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,6 +33,8 @@ pub struct LogConfig {
     pub compaction: CompactionRules,
     /// `cleanup.policy` and `retention.*`.
     pub retention: RetentionRules,
+    /// `local.retention.*` of a tiered topic. They replace `retention`, and delete only [tiered](crate::Log::set_tier) records.
+    pub local_retention: Option<RetentionRules>,
     /// `file.delete.delay.ms`.
     pub file_delete_delay_ms: i64,
     /// `compression.type` with its level. `None` for `producer`, which keeps the client's compression.
@@ -61,6 +63,7 @@ impl Default for LogConfig {
             compacted: false,
             compaction: CompactionRules::default(),
             retention: RetentionRules { delete: true, ms: Some(7 * 24 * 60 * 60 * 1000), bytes: None },
+            local_retention: None,
             file_delete_delay_ms: 60 * 1000,
             compression: None,
             timestamp_type: TimestampType::CreateTime,

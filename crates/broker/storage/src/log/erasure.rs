@@ -66,9 +66,12 @@ impl Log {
         erased.erase_with_epoch(batch, INFLATED_BYTES_MAX, |header| self.true_epoch(header))
     }
 
-    /// Filters batches from or for another replica, and can drop an incomplete one at the end. A caller that stores them holds `writer` or
-    /// is [`rewriting`](Log::rewriting), so that [`erase`](Log::erase) finds what it has stored before an erasure.
-    pub(super) fn without_erased(&self, records: Bytes) -> Result<Bytes, BatchError> {
+    /// Filters batches from the tier or another replica, or for them. Can drop an incomplete one at the end. A caller that stores them
+    /// holds `writer` or is `rewriting`, so that `erase` finds what it has stored before an erasure.
+    ///
+    /// # Errors
+    /// A header is damaged, or a batch that can have an erased record is unreadable.
+    pub fn without_erased(&self, records: Bytes) -> Result<Bytes, BatchError> {
         let Some(topic) = self.erased() else { return Ok(records) };
         let erase = |batch: &[u8]| topic.partitions[&self.id.partition].erase(batch, INFLATED_BYTES_MAX);
         let batches: Vec<_> = remaining(&records, erase).collect::<Result<_, _>>()?;
@@ -77,7 +80,7 @@ impl Log {
     }
 
     /// Asks for a check of the segment with this offset, and returns the error for its reader.
-    fn damage_at(&self, offset: i64, fault: BatchError) -> StorageError {
+    pub(super) fn damage_at(&self, offset: i64, fault: BatchError) -> StorageError {
         self.suspect(offset);
         match self.segment_holding(offset) {
             Some(segment) => {

@@ -19,7 +19,7 @@ impl Log {
             OffsetSpec::Latest => Ok(Some(self.latest())),
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(Some(self.earliest())),
             OffsetSpec::MaxTimestamp => self.in_segments(|| self.with_max_timestamp()),
-            OffsetSpec::LatestTiered => Ok(None),
+            OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(None),
         };
         self.checked_read(|| Ok(find()?))
     }

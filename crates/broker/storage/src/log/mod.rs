@@ -13,6 +13,7 @@ mod counts;
 mod destage;
 mod epoch_check;
 mod erasure;
+mod export;
 mod fetched;
 mod flush;
 mod gaps;
@@ -41,6 +42,7 @@ mod segment_write;
 mod space_ahead;
 mod start;
 mod status;
+mod tiered;
 mod truncate;
 mod unflushed;
 mod validate;
@@ -53,14 +55,15 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use host::threads::{Mutex, RwLock};
 
-pub use age::NextMessage;
+pub use age::{NextMessage, timestamp_at};
 pub(crate) use compaction::Inactive;
-pub(crate) use config::INFLATED_BYTES_MAX;
+pub use config::INFLATED_BYTES_MAX;
 pub use config::LogConfig;
 use counts::Counts;
 pub use counts::{LogCounts, TailBytes};
 pub(crate) use destage::SegmentWriter;
 pub use erasure::ErasureError;
+pub use export::{Export, ExportError, Exported, SegmentPart};
 pub use holes::Scan;
 pub use leadership::LeadershipError;
 pub(crate) use open::{LogFiles, LogRecovery};
@@ -92,6 +95,7 @@ use roll::ActiveFacts;
 use route::Routing;
 use segment_list::SegmentList;
 use status::Status;
+use tiered::TierBounds;
 use watch::Watchers;
 
 /// When this many bytes are durable, a log's batches are written to its segment, unless that happens earlier for another reason.
@@ -120,6 +124,7 @@ pub struct Log {
     partition_dir: Arc<PartitionDir>,
     context: Arc<Context>,
     config: ArcSwap<LogConfig>,
+    tier: TierBounds,
 
     moving: MoveState,
     writer: Mutex<Writer>,

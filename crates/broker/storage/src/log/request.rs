@@ -147,8 +147,10 @@ pub enum OffsetSpec {
     MaxTimestamp,
     /// The start of the records on this broker; -4 in the protocol.
     EarliestLocal,
-    /// The end of the records in tiered storage; -5 in the protocol. Not supported yet.
+    /// The last offset in tiered storage, which a log does not know; -5 in the protocol.
     LatestTiered,
+    /// The offset after those in tiered storage, which a log does not know; -6 in the protocol.
+    EarliestPendingUpload,
 }
 
 /// An offset with its timestamp and leader epoch.

@@ -138,6 +138,7 @@ impl Step {
     /// Reads until the step is complete or too large. A thread for blocking work converts the messages.
     async fn read(mut self, topic: &Topic) -> Result<Step> {
         while !self.unread.is_empty() && !self.is_too_large() {
+            self.run.check(&self.cx)?;
             let (answers, cx, run) = (self.fetch(topic).await?, self.cx.clone(), Arc::clone(&self.run));
             let accept = move |_: &Run| {
                 answers.into_iter().try_for_each(|answer| self.accept(answer))?;
@@ -160,7 +161,7 @@ impl Step {
             let reads: Vec<Read> = offsets.into_iter().map(read).collect();
             let request = request(&topic.name, &reads, true, RESPONSE_BYTES_MAX);
             let response = cx.inspector().send_within(cx.viewer(), leader, &request, FETCH_TIMEOUT).await;
-            answers = sort_out(leader, &reads, response.ok(), &mut failures);
+            answers = sort_out(cx, topic, leader, &reads, response.ok(), &mut failures);
         }
         check(cx, topic, &failures).map(|()| answers)
     }

@@ -240,7 +240,7 @@ impl Reading {
         };
         let mut answers = Vec::new();
         for (leader, reads, response) in join_all(requests.into_iter().map(ask)).await {
-            answers.extend(sort_out(leader, &reads, response, &mut failures));
+            answers.extend(sort_out(cx, topic, leader, &reads, response, &mut failures));
         }
         self.note_failures(failures, scan).await;
         answers
@@ -297,6 +297,8 @@ pub(super) fn request(topic: &str, reads: &[Read], is_stable: bool, bytes_max: u
 
 /// Divides a response into answers and failures. A throttled response has neither.
 pub(super) fn sort_out(
+    cx: &Context,
+    topic: &Topic,
     leader: i32,
     reads: &[Read],
     response: Option<FetchResponse>,
@@ -304,6 +306,7 @@ pub(super) fn sort_out(
 ) -> Vec<Answer> {
     let mut reads: BTreeMap<i32, Read> = reads.iter().map(|read| (read.partition, *read)).collect();
     let (broker, response) = (Some(leader), response.unwrap_or_default());
+    let is_tiered = cx.inspector().image().tiers.generation(topic.id).is_some();
     let (mut answers, mut is_first) = (Vec::new(), true);
     for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
         let Some(read) = reads.remove(&data.partition_index) else { continue };
@@ -321,6 +324,10 @@ pub(super) fn sort_out(
             Records::Null | Records::External { .. } => Bytes::new(),
         };
         let has_records = !records.is_empty();
+        // The leader is still waiting for the store.
+        if is_tiered && is_first && !has_records {
+            continue;
+        }
         answers.push(Answer { read, records, aborted: data.aborted_transactions, is_first });
         is_first &= !has_records;
     }

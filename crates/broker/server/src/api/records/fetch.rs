@@ -6,6 +6,7 @@
 //!    and take turns with it.
 //! 4. If there are fewer bytes than the client requested, the request waits (`delayed`). New records only add to its sum of bytes. When
 //!    there are enough, the broker reads the partitions again.
+//! 5. Records below the local start come from the tier (`tiered`).
 
 use std::io;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use crate::partitions::fetch_sessions::{
     Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
     remembered_bytes,
 };
+use crate::partitions::tier::{Loading, TierReader, TierUse};
 use crate::partitions::{Partition, PartitionRead};
 use crate::security::access::Access;
 
@@ -39,6 +41,7 @@ mod delayed;
 mod empty_batches;
 mod nearest;
 mod throttle;
+mod tiered;
 
 const READ_COMMITTED: i8 = 1;
 /// The number of threads that look up the partitions of one fetch in files.
@@ -75,7 +78,8 @@ impl Handle for FetchRequest {
             }
             (fetch.plan.session, fetch.plan.session_id) = (None, 0);
         }
-        let read = (!is_cold(&fetch.targets)).then(|| read_all(&fetch.targets, fetch.bounds));
+        let read = (!is_cold(&fetch.targets)).then(|| read_all(broker.reader(), &fetch.targets, fetch.bounds));
+        let read = read.map(|reading| reading.with_downloads(broker.reader(), &fetch.targets));
         match read {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
             read => Started::Waiting(Box::pin(fetch.run(read))),
@@ -233,6 +237,8 @@ struct Read {
     aborted: Option<Vec<AbortedTransaction>>,
     diverging: Option<EpochEndOffset>,
     preferred_replica: Option<i32>,
+    tiered: Option<TierUse>,
+    loading: Option<Loading>,
 }
 
 impl Read {
@@ -250,9 +256,9 @@ struct Reading {
 }
 
 impl Reading {
-    /// Whether the response must be sent at once, because of an error or a redirection.
+    /// Whether the response must be sent at once, because of an error or a redirection. Tiered records could leave the cache in a wait.
     fn is_urgent(&self) -> bool {
-        self.partitions.iter().any(|read| read.as_ref().map_or(true, Read::redirects))
+        self.partitions.iter().any(|read| read.as_ref().map_or(true, |read| read.redirects() || read.is_from_tier()))
     }
 }
 
@@ -313,16 +319,18 @@ impl Fetch {
 
     /// Waits until there are enough records, then responds. `read` contains the first read, if it was already done.
     async fn run(mut self, read: Option<Reading>) -> Done {
-        let deadline = Instant::now() + self.wait_max;
+        let begun = Instant::now();
         let mut reading = match read {
             Some(reading) => reading,
-            None => read_anywhere(&self.targets, self.bounds).await,
+            None => read_anywhere(&self.broker, &self.targets, self.bounds).await,
         };
+        self.allow_for_downloads(&reading);
         if !self.is_complete_with(&reading) {
-            self.wait(reading, deadline).await;
+            self.wait(reading, begun + self.wait_max).await;
             self.follow_moves();
-            reading = read_anywhere(&self.targets, self.bounds).await;
+            reading = read_anywhere(&self.broker, &self.targets, self.bounds).await;
         }
+        reading.reveal_failed_downloads();
         self.withhold_revoked(&mut reading);
         self.respond(reading)
     }
@@ -356,11 +364,14 @@ impl Fetch {
     /// Waits until the fetch must respond. The parked partitions of a consumer join the fetch when they change.
     async fn wait(&mut self, reading: Reading, deadline: Instant) {
         let delayed = DelayedFetch::new(self.bounds.up_to, self.bytes_min);
+        let downloads = Vec::from_iter(reading.downloads().cloned());
         let mut watches = delayed.watch(&self.targets, reading);
         // A follower must send a new request. Its old position could return it to the ISR after its disk has failed.
-        while self.wait_for(&delayed, deadline).await == Wakeup::IdlePartition && follower_id(&self.request).is_none() {
+        while self.wait_for(&delayed, &downloads, deadline).await == Wakeup::IdlePartition
+            && follower_id(&self.request).is_none()
+        {
             let unparked = Arc::new(self.unpark_changed());
-            let reading = read_anywhere(&unparked, self.bounds).await;
+            let reading = read_anywhere(&self.broker, &unparked, self.bounds).await;
             Arc::make_mut(&mut self.targets).extend_from_slice(&unparked);
             if reading.is_urgent() {
                 return;
@@ -377,13 +388,14 @@ impl Fetch {
             .collect()
     }
 
-    async fn wait_for(&mut self, delayed: &DelayedFetch, deadline: Instant) -> Wakeup {
+    async fn wait_for(&mut self, delayed: &DelayedFetch, downloads: &[Loading], deadline: Instant) -> Wakeup {
         let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
         let begun = Instant::now();
         let changes = self.plan.session.as_ref().map(|session| session.lock().changes());
         let wakeup = tokio::select! {
             biased;
             () = delayed.completed() => Wakeup::Respond,
+            () = tiered::any_changed(downloads) => Wakeup::Respond,
             () = tokio::time::sleep_until(deadline) => Wakeup::Respond,
             () = self.call.peer.hurried() => Wakeup::Respond,
             _ = self.stopping.wait_for(|stopping| *stopping) => Wakeup::Respond,
@@ -467,13 +479,16 @@ impl Fetch {
             SliceData::Memory(_) => false,
             SliceData::File { .. } => true,
         };
-        let (now, tail_bytes) = (self.now_seconds(), if in_file { 0 } else { slice.data.len() });
+        let (now, tail_bytes) = (self.now_seconds(), tail_bytes(read));
         meter.reads().add_response(tail_bytes, now);
         let reader = Arc::clone(reader?);
         let of_both = self.broker.meters.readers.of_partition(&reader, partition.log.id(), now);
         of_both.iter().for_each(|both| both.add_response(tail_bytes, now));
         let clock = Arc::clone(&self.broker.node.host.clock);
         let reads = SliceReads { partition: Arc::clone(meter), reader, of_both, clock };
+        if read.as_ref().is_ok_and(Read::is_from_tier) {
+            reads.was_on_disk(slice.data.len(), self.awaited);
+        }
         let sent_slice = || SentSlice { log: Arc::clone(&partition.log), reads };
         in_file.then(|| Arc::new(sent_slice()) as Arc<dyn ReadObserver>)
     }
@@ -528,18 +543,18 @@ fn is_cold(targets: &[Target]) -> bool {
 }
 
 /// Reads all partitions, on blocking threads if the disk may be needed.
-async fn read_anywhere(targets: &Arc<Vec<Target>>, bounds: Bounds) -> Reading {
+async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds: Bounds) -> Reading {
     if !is_cold(targets) {
-        return read_all(targets, bounds);
+        return read_all(broker.reader(), targets, bounds).with_downloads(broker.reader(), targets);
     }
     let requested: usize = logs(targets).map(|(_, requested)| requested.bytes_max).sum();
     // If all requested bytes fit into the response, the partitions can be read in parallel.
     let threads = if requested <= bounds.bytes_max { COLD_THREADS } else { 1 };
     let share = targets.len().div_ceil(threads).max(1);
     let shares = (0..targets.len()).step_by(share).map(|from| {
-        let targets = Arc::clone(targets);
+        let (broker, targets) = (Arc::clone(broker), Arc::clone(targets));
         let to = targets.len().min(from + share);
-        quorum::spawn_blocking(move || read_all(&targets[from..to], bounds))
+        quorum::spawn_blocking(move || read_all(broker.reader(), &targets[from..to], bounds))
     });
     let mut all = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
     for read in futures::future::join_all(shares).await {
@@ -548,14 +563,14 @@ async fn read_anywhere(targets: &Arc<Vec<Target>>, bounds: Bounds) -> Reading {
         all.partitions.extend(read.partitions);
     }
     all.partitions.resize_with(targets.len(), || Err(ErrorCode::UnknownServerError));
-    all
+    all.with_downloads(broker.reader(), targets)
 }
 
 /// Reads the partitions in order until the response is full.
-fn read_all(targets: &[Target], mut bounds: Bounds) -> Reading {
+fn read_all(reader: TierReader, targets: &[Target], mut bounds: Bounds) -> Reading {
     let mut reading = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
     for target in targets {
-        let read = read_one(target, bounds, reading.bytes);
+        let read = read_one(reader, target, bounds, reading.bytes);
         reading.bytes += read.as_ref().map_or(0, |read| read.bytes);
         reading.partitions.push(read);
         if bounds.is_nearly_reached(reading.bytes, target.requested.bytes_max) {
@@ -565,42 +580,47 @@ fn read_all(targets: &[Target], mut bounds: Bounds) -> Reading {
     reading
 }
 
-fn read_one(target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
+fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: usize) -> Result<Read, ErrorCode> {
     let partition = target.partition.as_ref().map_err(|error| *error)?;
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
-    let diverging = match target.diverging {
-        Some(EpochEnd { epoch, end_offset }) => Some(EpochEndOffset { epoch, end_offset }),
-        // The rules of the replica have already checked a follower's position.
-        None if bounds.up_to == ReadLimit::Acknowledged => None,
+    // The rules of the replica have already checked a follower's position.
+    let has_epoch = bounds.up_to != ReadLimit::Acknowledged && last_fetched_epoch >= 0;
+    let epoch_end = has_epoch.then(|| reader.cached_end_of_epoch(partition, last_fetched_epoch, offset)).transpose();
+    let diverging = match (target.diverging, epoch_end) {
+        (Some(EpochEnd { epoch, end_offset }), _) => Some(EpochEndOffset { epoch, end_offset }),
         // The log of a former leader says nothing about the reader's epoch.
-        None => diverging(&partition.log, last_fetched_epoch, offset)
-            .or_else(|error| partition.check_readable().and(Err(error)))?,
+        (None, Ok(Some(known))) => {
+            diverging(known, last_fetched_epoch, offset).or_else(|error| partition.check_readable().and(Err(error)))?
+        }
+        (None, _) => None,
     };
     // A diverging reader must truncate first, and a redirected consumer reads from the follower.
-    let needs_records = diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld;
+    let needs_records =
+        diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld && epoch_end.is_ok();
     let max_bytes = if needs_records { bytes_max.min(left) } else { 0 };
     let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && needs_records;
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
-    let mut read = partition.read(request)?;
+    let mut read = reader.read(partition, request)?;
     let mut bytes = read.slice.data.len();
     if empty_batches::needs_filter(&read, &request, bounds.version) {
-        (read, bytes) = empty_batches::filter(partition, read, request, bounds.version)?;
+        (read, bytes) = empty_batches::filter(reader, partition, read, request, bounds.version)?;
     }
-    let PartitionRead { slice, aborted } = read;
+    let PartitionRead { slice, aborted, tiered } = read;
+    let (tiered, preferred_replica) = (epoch_end.err().or(tiered), target.preferred_replica);
     let aborted = aborted.map(|aborted| aborted.iter().map(aborted_transaction).collect());
-    Ok(Read { slice, bytes, aborted, diverging, preferred_replica: target.preferred_replica })
+    Ok(Read { slice, bytes, aborted, diverging, preferred_replica, tiered, loading: None })
 }
 
 /// Returns the end of the reader's last epoch, if the reader has read past it: it then has records that this log does not contain
 /// (KIP-595). Fails with `OFFSET_OUT_OF_RANGE` if the log cannot know the epoch.
-fn diverging(log: &Log, last_fetched_epoch: i32, fetch_offset: i64) -> Result<Option<EpochEndOffset>, ErrorCode> {
-    if last_fetched_epoch < 0 {
-        return Ok(None);
-    }
-    let known = log.end_offset_for_epoch(last_fetched_epoch);
+fn diverging(
+    known: Option<(i32, i64)>,
+    last_fetched_epoch: i32,
+    fetch_offset: i64,
+) -> Result<Option<EpochEndOffset>, ErrorCode> {
     let (epoch, end_offset) = known.ok_or(ErrorCode::OffsetOutOfRange)?;
     let agrees = epoch == last_fetched_epoch && end_offset >= fetch_offset;
     Ok((!agrees).then_some(EpochEndOffset { epoch, end_offset }))
@@ -640,7 +660,7 @@ fn topic_of<'a>(response: &'a mut FetchResponse, key: &TopicKey) -> &'a mut Fetc
 /// Returns the number of bytes that were read from memory.
 fn tail_bytes(read: &Result<Read, ErrorCode>) -> usize {
     match read {
-        Ok(Read { slice: LogSlice { data: SliceData::Memory(batches), .. }, .. }) => {
+        Ok(Read { slice: LogSlice { data: SliceData::Memory(batches), .. }, tiered: None, .. }) => {
             batches.iter().map(bytes::Bytes::len).sum()
         }
         _ => 0,

@@ -1,12 +1,14 @@
 //! OffsetForLeaderEpoch (KIP-101, KIP-279, KIP-320): returns the end offset of a leader epoch.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use authorizer::checks;
 use protocol::ErrorCode;
 use protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
+use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
 use crate::api::{Call, Handle};
@@ -14,16 +16,24 @@ use crate::network::Started;
 
 impl Handle for OffsetForLeaderEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        let access = call.access(broker);
-        let topic = |OffsetForLeaderTopic { topic, partitions }: &OffsetForLeaderTopic| {
-            let checked = access.check(checks::offset_for_leader_epoch::TOPIC, topic);
-            let find = |requested: &OffsetForLeaderPartition| {
-                result(requested.partition, checked.and_then(|()| end_of(broker, topic, requested)))
-            };
-            OffsetForLeaderTopicResult { topic: topic.clone(), partitions: partitions.iter().map(find).collect() }
-        };
-        let topics = self.topics.iter().map(topic).collect();
-        call.done(&OffsetForLeaderEpochResponse { topics, ..Default::default() })
+        let (access, broker) = (call.access(broker), Arc::clone(broker));
+        let check = |topic: &OffsetForLeaderTopic| access.check(checks::offset_for_leader_epoch::TOPIC, &topic.topic);
+        let checks = Vec::from_iter(self.topics.iter().map(check));
+        let deadline = Instant::now() + Duration::from_millis(broker.node.config().tier.fetch_wait_max_ms);
+        call.working(async move {
+            let mut topics = Vec::with_capacity(checks.len());
+            for (OffsetForLeaderTopic { topic, partitions: requests }, checked) in self.topics.into_iter().zip(checks) {
+                let mut partitions = Vec::with_capacity(requests.len());
+                for requested in &requests {
+                    partitions.push(result(
+                        requested.partition,
+                        end_of(&broker, checked.map(|()| &*topic), requested, deadline).await,
+                    ));
+                }
+                topics.push(OffsetForLeaderTopicResult { topic, partitions });
+            }
+            OffsetForLeaderEpochResponse { topics, ..Default::default() }
+        })
     }
 }
 
@@ -39,8 +49,15 @@ fn result(partition: i32, end: Result<Option<(i32, i64)>, ErrorCode>) -> EpochEn
 }
 
 /// Returns the largest epoch up to the requested one, and its end offset.
-fn end_of(broker: &Broker, topic: &str, requested: &OffsetForLeaderPartition) -> Result<Option<(i32, i64)>, ErrorCode> {
-    let partition = broker.partition_by_name(topic, requested.partition)?;
+async fn end_of(
+    broker: &Broker,
+    permitted_topic: Result<&str, ErrorCode>,
+    requested: &OffsetForLeaderPartition,
+    deadline: Instant,
+) -> Result<Option<(i32, i64)>, ErrorCode> {
+    let partition = broker.partition_by_name(permitted_topic?, requested.partition)?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
-    Ok(partition.log.end_offset_for_epoch(requested.leader_epoch))
+    // The download of the manifest continues, and clients try again after this error.
+    let end = timeout_at(deadline, broker.reader().end_of_epoch(&partition, requested.leader_epoch)).await;
+    end.unwrap_or(Err(ErrorCode::KafkaStorageError))
 }

@@ -22,7 +22,7 @@ use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionP
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::records::{BatchHeader, NO_SEQUENCE};
 use protocol::{ErrorCode, Message, Reader, Uuid};
-use storage::{AppendError, AppendInfo, Appended, Log, LogDir, Origin, Position};
+use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, Position};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -246,6 +246,7 @@ impl Work {
             let mut response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
+                    let response = accepted(batch.index, &partition, &appended);
                     let can_wait = self.acks == ACKS_ALL || (self.acks != 0 && partition.replica.is_some());
                     uncommitted.extend(can_wait.then(|| Uncommitted {
                         place: (batch.topic, responses[batch.topic].partition_responses.len()),
@@ -253,7 +254,7 @@ impl Work {
                         end_offset: appended.last_offset + 1,
                         bytes: batch.bytes,
                     }));
-                    accepted(batch.index, &appended)
+                    response
                 }
                 BatchState::Refused(response) => response,
                 BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
@@ -313,7 +314,7 @@ fn append(
             partition.meter.produce_failed(code, size);
             BatchState::Refused(PartitionProduceResponse {
                 error_code: code.code(),
-                ..append_error(&partition.log, index, &error)
+                ..append_error(&partition, index, &error)
             })
         }
     }
@@ -348,12 +349,12 @@ async fn ready(partition: &Partition, bytes: usize) -> Option<Turn> {
     begun.await.ok()
 }
 
-fn accepted(index: i32, appended: &Appended) -> PartitionProduceResponse {
+fn accepted(index: i32, partition: &Partition, appended: &Appended) -> PartitionProduceResponse {
     PartitionProduceResponse {
         index,
         base_offset: appended.base_offset,
         log_append_time_ms: appended.log_append_time_ms,
-        log_start_offset: appended.log_start_offset,
+        log_start_offset: partition.tier().map_or(appended.log_start_offset, |tier| tier.pointer.start),
         ..Default::default()
     }
 }
@@ -363,13 +364,13 @@ fn refused(index: i32, error: ErrorCode) -> PartitionProduceResponse {
     PartitionProduceResponse { index, error_code: error.code(), error_message, base_offset: -1, ..Default::default() }
 }
 
-fn append_error(log: &Log, index: i32, error: &AppendError) -> PartitionProduceResponse {
-    let faults = error.record_errors().iter();
+fn append_error(partition: &Partition, index: i32, error: &AppendError) -> PartitionProduceResponse {
+    let (log, faults) = (&partition.log, error.record_errors().iter());
     let record_errors = faults.map(|fault| BatchIndexAndErrorMessage {
         batch_index: fault.batch_index,
         batch_index_error_message: Some(fault.message_for(log.id())),
     });
-    let log_start_offset = if includes_log_start(error.code()) { log.log_start_offset() } else { -1 };
+    let log_start_offset = if includes_log_start(error.code()) { partition.log_start_offset() } else { -1 };
     PartitionProduceResponse {
         log_start_offset,
         record_errors: record_errors.collect(),

@@ -86,7 +86,7 @@ async fn update(
         let (log, key) = (&led.log, (topic.id, parent.partition, led.leader_epoch));
         match parent.end {
             // librdkafka commits only after a record, so it would never reach an end before the log start.
-            Some(end) if end <= log.log_start_offset() => found.push((parent, led, 0)),
+            Some(end) if end <= led.log_start_offset() => found.push((parent, led, 0)),
             // Only an unclean election shortens a log that far.
             Some(end) if end <= log.log_end_offset() => {}
             None if broker.node.host.clock.now_ms() < parent.step.due_ms() => {}
@@ -115,8 +115,8 @@ async fn last_record_end(broker: &Broker, led: &Arc<Partition>, log_end: i64) ->
         return None;
     }
     let (mut end, mut length) = (log_end, 1_i64);
-    while end > led.log.log_start_offset() {
-        let start = (end - length).max(led.log.log_start_offset());
+    while end > led.log_start_offset() {
+        let start = (end - length).max(led.log_start_offset());
         let (mut offset, mut found) = (start, None);
         while offset < end {
             let window = Window::read(broker, led, offset, ReadLimit::LastStable, false).await.ok()?;

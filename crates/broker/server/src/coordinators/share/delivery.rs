@@ -14,7 +14,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::deliveries::Deliveries;
 use super::keys;
-use super::window::{KeptWindow, Window};
+use super::window::{DOWNLOADING, KeptWindow, Window};
 use crate::Broker;
 use crate::partitions::Partition;
 use crate::security::client_state::Lease;
@@ -206,7 +206,7 @@ impl Delivery {
     pub(crate) fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
         let state = &mut *self.state.lock();
         let records = state.records.as_mut().filter(|_| !state.must_read)?;
-        let log_start_offset = state.partition.log.log_start_offset();
+        let log_start_offset = state.partition.log_start_offset();
         if log_start_offset > records.start_offset() {
             records.set_log_start(log_start_offset);
             self.work.notify_one();
@@ -245,8 +245,8 @@ impl Delivery {
             false => self.acquire(broker, offset, &portion, settings).await,
         };
         let mut delivered = match result {
-            // Retention has overtaken the read.
-            Err(ErrorCode::OffsetOutOfRange) => Delivered::default(),
+            // Retention has overtaken the read, or the members must wait for the store.
+            Err(ErrorCode::OffsetOutOfRange | DOWNLOADING) => Delivered::default(),
             result => result?,
         };
         delivered.has_progressed = self.next_offset(portion.floor, settings) != Some(offset);
@@ -260,7 +260,10 @@ impl Delivery {
         portion: &Portion<'_>,
         settings: &Settings,
     ) -> Result<Delivered, ErrorCode> {
-        self.read_keys(broker, portion.holder, settings).await?;
+        match self.read_keys(broker, portion.holder, settings).await {
+            Ok(()) | Err(DOWNLOADING) => {}
+            Err(error) => return Err(error),
+        }
         let id = (self.key.topic_id, self.key.partition);
         let members = Deliveries::with_sessions(broker, |sessions| sessions.readers(&self.key.group_id, id));
         let demand = self.inspect(|records| records.fair_share(portion.demand, members, settings));

@@ -23,6 +23,8 @@ use crate::coordinators::groups::check_share_groups;
 
 /// The pause after a failure that can repeat at once.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The pause after a failure of the store, which the tier has reported. The members wait.
+pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two reads of the group's progress, while the partition waits for older partitions.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of concurrent writes of dead letters for one partition.
@@ -150,7 +152,7 @@ impl Driver {
         let read = || persister::read(broker, &delivery.key, delivery.partition().leader_epoch);
         let recovered = match read().await {
             Ok(stored) => {
-                let Some(lost) = recovery::first_lost_offset(&delivery.partition().log, &stored) else {
+                let Some(lost) = recovery::first_lost_offset(broker, &delivery.partition(), &stored).await else {
                     return Ok(stored);
                 };
                 // Below the minimum, an eligible replica can still return with the records.
@@ -192,15 +194,25 @@ impl Driver {
     async fn reset_offset(&self, reset: OffsetReset) -> Result<i64, ErrorCode> {
         let partition = self.delivery.partition();
         if reset == OffsetReset::Earliest {
-            return Ok(partition.log.log_start_offset());
+            return Ok(partition.log_start_offset());
         }
         partition.check(replica::Replica::check_latest_offset)?;
         let end = partition.log.high_watermark();
         let OffsetReset::ByDuration(age_ms) = reset else { return Ok(end) };
         let spec = OffsetSpec::Timestamp(self.broker.node.host.clock.now_ms().saturating_sub(age_ms).max(0));
-        let found = quorum::spawn_blocking(move || partition.log.offset_for_timestamp(spec)).await;
-        let found = found.map_err(|_| ErrorCode::UnknownServerError)?.map_err(|error| error.code())?;
-        Ok(found.map_or(end, |found| found.offset.min(end)))
+        loop {
+            let shared = Arc::clone(&partition);
+            let local = quorum::spawn_blocking(move || shared.offset_without_store(spec)).await;
+            match self
+                .broker
+                .reader()
+                .search(&partition, spec, local.map_err(|_| ErrorCode::UnknownServerError)??)
+                .await
+            {
+                Ok(found) => return Ok(found.map_or(end, |found| found.offset.min(end))),
+                Err(_) => sleep(STORE_RETRY_DELAY).await,
+            }
+        }
     }
 
     /// Expires locks and the kept window, and returns all changes since the last write.

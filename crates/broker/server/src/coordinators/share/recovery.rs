@@ -6,21 +6,27 @@ use coordinator::share_state::{SharePartitionKey, StateError, StoredState};
 use coordinator::{ShareReply, ShareRequest};
 use protocol::messages::ShareGroupDescribeRequest;
 use protocol::messages::share_group_describe_response::DescribedGroup;
-use storage::Log;
 
 use super::delivery::Delivery;
+use super::driver::STORE_RETRY_DELAY;
 use super::persister;
 use crate::Broker;
 use crate::coordinators::groups::share_state;
 use crate::coordinators::shell::partition_in;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
+use crate::partitions::Partition;
 
 /// Returns the first offset at which the log lacks a record that the state describes.
 ///
 /// New records can have taken these offsets already. They have a higher epoch than the last writer of the state.
-pub(super) fn first_lost_offset(log: &Log, stored: &StoredState) -> Option<i64> {
-    let of_writer = stored.writer_epoch.and_then(|epoch| log.end_offset_for_epoch(epoch));
-    Some(of_writer.map_or_else(|| log.log_end_offset(), |(_, end_offset)| end_offset))
+pub(super) async fn first_lost_offset(broker: &Broker, partition: &Partition, stored: &StoredState) -> Option<i64> {
+    let of_writer = loop {
+        match broker.reader().end_of_epoch(partition, stored.writer_epoch.unwrap_or(-1)).await {
+            Ok(end) => break end,
+            Err(_) => tokio::time::sleep(STORE_RETRY_DELAY).await,
+        }
+    };
+    Some(of_writer.map_or_else(|| partition.log.log_end_offset(), |(_, end_offset)| end_offset))
         .filter(|end| stored.exceeds(*end))
 }
 

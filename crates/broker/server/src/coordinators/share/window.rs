@@ -15,6 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::keys;
 use crate::Broker;
 use crate::network::FileSlice;
+use crate::partitions::tier::TierReader;
 use crate::partitions::{Partition, PartitionRead};
 
 /// The size of a window that the partition can keep.
@@ -26,6 +27,9 @@ const UNUSED_MS: i64 = 1_000;
 
 /// A slice keeps the whole read from a file in memory. A response gets copies if the read is this many times larger than its batches.
 const SLICE_OVERHEAD_MAX: usize = 4;
+
+/// The error of a read that must wait for the tier. The watchers of the log learn when to try again.
+pub(super) const DOWNLOADING: ErrorCode = ErrorCode::OffsetNotAvailable;
 
 /// The result of one read.
 pub(crate) struct Window {
@@ -54,10 +58,13 @@ impl Window {
     ) -> Result<Window, ErrorCode> {
         let max_bytes = if can_keep { KEPT_BYTES } else { SINGLE_USE_BYTES };
         let erased = partition.log.erased();
-        let PartitionRead { slice, aborted } =
-            locate(partition, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
+        let PartitionRead { slice, aborted, tiered } =
+            locate(broker, partition, ReadRequest { offset, max_bytes, min_one_batch: true, up_to }).await?;
+        if broker.reader().follow_up(partition, tiered).is_some() {
+            return Err(DOWNLOADING);
+        }
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
-        let is_from_file = matches!(slice.data, SliceData::File { .. });
+        let is_from_file = tiered.is_some() || matches!(slice.data, SliceData::File { .. });
         let pieces = load(broker, &partition.log, slice.data).await?;
         if is_from_file {
             // A truncation by the next leader can also overtake the load of the bytes.
@@ -176,12 +183,14 @@ impl KeptWindow {
 }
 
 /// Finds the batches, on a blocking thread if the disk may be needed.
-async fn locate(partition: &Arc<Partition>, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
+async fn locate(broker: &Broker, partition: &Arc<Partition>, request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
     if !partition.log.is_cold(request.offset) {
-        return partition.read(request);
+        return broker.reader().read(partition, request);
     }
-    let partition = Arc::clone(partition);
-    quorum::spawn_blocking(move || partition.read(request)).await.map_err(|_| ErrorCode::UnknownServerError)?
+    let (node, tier, partition) =
+        (Arc::clone(&broker.node), Arc::clone(&broker.partitions.tier), Arc::clone(partition));
+    let read = move || TierReader { node: &node, tier: &tier }.read(&partition, request);
+    quorum::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)?
 }
 
 async fn load(broker: &Broker, log: &Log, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> {

@@ -98,7 +98,7 @@ impl<S: CoordinatorState> Load<'_, S> {
 }
 
 /// Reads complete batches from this offset on. Returns none at the end of the log.
-pub(crate) fn read_runs(log: &Log, offset: i64) -> Result<Vec<Bytes>, LoadError> {
+fn read_runs(log: &Log, offset: i64) -> Result<Vec<Bytes>, LoadError> {
     let request = ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd };
     Ok(match log.read(request)?.data {
         SliceData::Empty => Vec::new(),

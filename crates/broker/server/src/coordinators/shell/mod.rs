@@ -39,7 +39,6 @@ use tokio::sync::{Semaphore, oneshot};
 
 use leadership::Leadership;
 pub use leadership::PartitionLog;
-pub(crate) use load::read_runs;
 use mailbox::Mailbox;
 use partition::Partition;
 pub use state::CoordinatorState;

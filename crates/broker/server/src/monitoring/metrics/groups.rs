@@ -15,6 +15,7 @@ use super::{GROUP_ID_BYTES_MAX, SERIES_MAX};
 use crate::Broker;
 use crate::coordinators::groups::share_progress;
 use crate::log_dirs::replica_log::ReplicaLog;
+use crate::partitions::tier::LAG_DOWNLOADS_MAX;
 
 /// The limit for records that a scrape looks up on disk. Further groups get no lag in seconds.
 const LOOKUPS_MAX: usize = 1_000;
@@ -100,25 +101,31 @@ pub(crate) struct NextRecords {
     /// The entries that the current scrape used.
     used: HashMap<(String, i32, i64), i64>,
     lookups: usize,
+    downloads_left: usize,
 }
 
 impl NextRecords {
     /// Removes the entries that the last scrape did not use. A scrape must not wait for a hanging disk, so it then uses only the cache.
     fn begin(&mut self, has_hanging_disk: bool) {
         self.known = std::mem::take(&mut self.used);
+        self.downloads_left = LAG_DOWNLOADS_MAX;
         self.lookups = if has_hanging_disk { LOOKUPS_MAX } else { 0 };
     }
 
     /// Returns the timestamp of the next record from an offset on, or `now_ms` if only transaction markers follow.
     /// Can wait for the disk if the timestamp is not cached.
-    fn timestamp(&mut self, log: &Log, topic: &str, partition: i32, offset: i64, now_ms: i64) -> Option<i64> {
-        let key = (topic.to_owned(), partition, offset);
+    fn timestamp(&mut self, broker: &Broker, log: &Log, offset: i64, now_ms: i64) -> Option<i64> {
+        let key = (log.id().topic.to_string(), log.id().partition, offset);
         let found = match self.known.get(&key).or_else(|| self.used.get(&key)) {
             Some(known) => Some(*known),
             None if self.lookups >= LOOKUPS_MAX => None,
             None => {
                 self.lookups += 1;
-                match log.next_message(offset)? {
+                let next = match broker.partitions.served.in_any_role(log.id().topic_id, log.id().partition) {
+                    Some(served) => broker.reader().next_message(&served, offset, &mut self.downloads_left),
+                    None => log.next_message(offset),
+                };
+                match next? {
                     NextMessage::At { timestamp, .. } | NextMessage::Unstable { timestamp, .. } => {
                         Some(timestamp).filter(|timestamp| *timestamp >= 0)
                     }
@@ -241,12 +248,12 @@ fn lags(
             &broker.log_dirs.directories,
             &TopicPartition { topic: topic.as_str().into(), partition: *number },
         );
-        let next = (*offset).max(replica.as_ref().map_or(0, |replica| replica.log.log_start_offset()));
+        let next = (*offset)
+            .max(replica.as_ref().map_or(0, |replica| super::partitions::log_start_offset(broker, &replica.log)));
         let age = if next >= end {
             Some(0.0)
         } else {
-            let written_ms =
-                replica.and_then(|replica| next_records.timestamp(&replica.log, topic, *number, next, now_ms));
+            let written_ms = replica.and_then(|replica| next_records.timestamp(broker, &replica.log, next, now_ms));
             written_ms.map(|written_ms| age_seconds(written_ms, now_ms))
         };
         if let Some(age) = age {

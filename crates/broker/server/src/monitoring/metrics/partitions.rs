@@ -44,13 +44,15 @@ const TOPIC_METRICS: [TopicMetric; 8] = [
 ];
 
 /// A metric of a log: name, help text and value.
-type LogMetric = (&'static str, &'static str, fn(&Log) -> Value);
+type LogMetric = (&'static str, &'static str, fn(&Broker, &Log) -> Value);
 
 const LOG_METRICS: [LogMetric; 4] = [
-    ("kafka_log_log_size", "Size of the log in bytes", |log| Value::whole(log.size_bytes())),
-    ("kafka_log_log_logstartoffset", "Offset of the first record", |log| Value::whole(log.log_start_offset())),
-    ("kafka_log_log_logendoffset", "Offset after the last record", |log| Value::whole(log.log_end_offset())),
-    ("kafka_log_log_numlogsegments", "Segments", |log| Value::whole(log.segment_count())),
+    ("kafka_log_log_size", "Size of the log in bytes", |_, log| Value::whole(log.size_bytes())),
+    ("kafka_log_log_logstartoffset", "Offset of the first record", |broker, log| {
+        Value::whole(log_start_offset(broker, log))
+    }),
+    ("kafka_log_log_logendoffset", "Offset after the last record", |_, log| Value::whole(log.log_end_offset())),
+    ("kafka_log_log_numlogsegments", "Segments", |_, log| Value::whole(log.segment_count())),
 ];
 
 /// Returns the metrics of topics, logs and replicas.
@@ -64,7 +66,7 @@ pub(super) fn of_partitions(broker: &Broker) -> Vec<Family> {
     let mut families = of_topics(&partitions, past);
     partitions.retain(|partition| partition.leads);
     let logs = logs(broker);
-    families.extend(of_logs(&logs));
+    families.extend(of_logs(broker, &logs));
     families.extend(of_in_sync_replicas(broker, &partitions));
     families.extend(transactions::of_leaders(broker, &partitions));
     families.extend(of_replicas(broker, &partitions, logs.len()));
@@ -157,10 +159,16 @@ fn of_throttles(broker: &Broker) -> [Family; 2] {
     ]
 }
 
-fn of_logs(logs: &[Arc<Log>]) -> Vec<Family> {
+/// Returns the first offset that clients see, which can be in the tier.
+pub(super) fn log_start_offset(broker: &Broker, log: &Log) -> i64 {
+    let served = broker.partitions.served.in_any_role(log.id().topic_id, log.id().partition);
+    served.map_or_else(|| log.log_start_offset(), |served| served.log_start_offset())
+}
+
+fn of_logs(broker: &Broker, logs: &[Arc<Log>]) -> Vec<Family> {
     let family = |(name, help, of): &LogMetric| {
         let mut family = Family::gauge(name, help);
-        logs.iter().take(SERIES_MAX).for_each(|log| family.add(labels(log), of(log)));
+        logs.iter().take(SERIES_MAX).for_each(|log| family.add(labels(log), of(broker, log)));
         family
     };
     let left_out = logs.len().saturating_sub(SERIES_MAX);

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use diagnostics::{HotKey, Lookup, Position};
 use host::threads::uptime;
-use storage::{Log, NextMessage};
+use storage::NextMessage;
 
 use super::by_size;
 use crate::Broker;
 use crate::node::long_work::run_blocking;
+use crate::partitions::tier::LAG_DOWNLOADS_MAX;
 
 /// The limit for the lookups on disk of a sample. The merge estimates the other lags.
 const DISK_LOOKUPS_MAX: usize = 1_000;
@@ -26,7 +27,7 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
         for (position, lookup) in positions.iter().zip(&mut lookups).take_while(|_| uptime() < deadline) {
             let Some(led) = broker.partitions.served.get(position.topic_id, position.partition) else { continue };
             if !led.log.is_cold(position.offset) {
-                *lookup = next_message(&led.log, position.offset);
+                *lookup = lookup_of(led.log.next_message(position.offset));
             } else if on_disk.len() < DISK_LOOKUPS_MAX {
                 on_disk.push((led, position.offset, lookup));
             }
@@ -34,7 +35,12 @@ pub(super) fn at(broker: &Broker, positions: &[Position]) -> Vec<Lookup> {
     });
     if !on_disk.is_empty() && !broker.node.health.has_hanging_disk.get() {
         let in_time = on_disk.into_iter().take_while(|_| uptime() < deadline);
-        run_blocking(|| in_time.for_each(|(led, offset, lookup)| *lookup = next_message(&led.log, offset)));
+        let mut downloads = LAG_DOWNLOADS_MAX;
+        run_blocking(|| {
+            in_time.for_each(|(led, offset, lookup)| {
+                *lookup = lookup_of(broker.reader().next_message(&led, offset, &mut downloads))
+            })
+        });
     }
     lookups
 }
@@ -55,8 +61,8 @@ pub(super) fn hot_keys(broker: &Broker, positions: &[Position]) -> Vec<Option<Ho
     })
 }
 
-fn next_message(log: &Log, offset: i64) -> Lookup {
-    match log.next_message(offset) {
+fn lookup_of(next: Option<NextMessage>) -> Lookup {
+    match next {
         Some(NextMessage::At { timestamp, offset }) => Lookup::Message { timestamp, offset, open_producer: None },
         Some(NextMessage::Unstable { timestamp, offset, producer_id }) => {
             Lookup::Message { timestamp, offset, open_producer: Some(producer_id) }

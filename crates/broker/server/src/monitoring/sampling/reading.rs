@@ -1,12 +1,13 @@
 //! Reads the counters, offsets and disks of this broker. Takes no writer's lock and reads no file.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use diagnostics::{
     Condition, Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, Reading, Retention,
-    TopicReading, WitnessDisk,
+    TierExtent, TopicReading, WitnessDisk,
 };
 use host::Clock;
 use protocol::ApiKey;
@@ -58,6 +59,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             is_observing_controller: broker.node.is_observing_controller(),
             leads_on_full_disk: leads_on_full_disk(broker),
             faults: broker.partitions.faults(),
+            tier_error: tier_error(broker),
         },
     }
 }
@@ -73,6 +75,12 @@ pub(crate) fn witness_disk(broker: &Broker) -> Option<WitnessDisk> {
         stored_bytes: logs.map(|log| log.size_bytes()).sum(),
         room_bytes: if is_full { 0 } else { opened.dir.witness_room_bytes().ok()? },
     })
+}
+
+/// Returns a recent error of tiered storage, or the error that has stopped a leader's uploads.
+pub(crate) fn tier_error(broker: &Broker) -> Option<String> {
+    let (tier, missing) = (&broker.partitions.tier, broker.node.missing_tier_store().map(|error| error.to_string()));
+    missing.or_else(|| tier.last_error(&broker.node)).or_else(|| tier.status().into_iter().find_map(|led| led.error))
 }
 
 fn leads_on_full_disk(broker: &Broker) -> bool {
@@ -98,6 +106,9 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     let log_dirs: Vec<_> = directories.iter().map(|directory| directory.online().map(|opened| &opened.dir)).collect();
     let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
     let mut topics = Vec::new();
+    let uploads = broker.partitions.tier.status().into_iter();
+    let waiting =
+        BTreeMap::from_iter(uploads.filter_map(|it| Some(((it.topic_id, it.partition), it.waiting_since_ms?))));
     for id in broker.partitions.served.topic_ids() {
         let replicas = broker.partitions.served.of_topic(id);
         let mut logs = Vec::with_capacity(replicas.iter().filter(|replica| replica.leads).count());
@@ -111,7 +122,8 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
                     _ => disk.largest_topics.push((id, size_bytes)),
                 }
             }
-            logs.extend(replica.leads.then(|| read_log(replica, size_bytes)));
+            let waiting_since_ms = waiting.get(&(id, replica.log.id().partition)).copied();
+            logs.extend(replica.leads.then(|| read_log(replica, size_bytes, waiting_since_ms)));
         }
         if !logs.is_empty() {
             topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
@@ -124,15 +136,24 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     (topics, disks)
 }
 
-fn read_log(led: &Partition, size_bytes: u64) -> LogReading {
+/// Estimates the local bytes from an offset on. The exact figure would need the index file.
+fn bytes_from(log: &Log, size_bytes: u64, offset: i64) -> u64 {
+    let end = log.log_end_offset();
+    let share = (end - offset) as f64 / (end - log.log_start_offset()).max(1) as f64;
+    (size_bytes as f64 * share.clamp(0.0, 1.0)) as u64
+}
+
+fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>) -> LogReading {
+    let tiered = led.tier().map(|tier| (tier.pointer.bytes.unsigned_abs(), tier.pointer.end));
     let (log, counts) = (&led.log, led.counts());
     let (memory_offset, in_memory_since_ms) = log.memory_start();
     LogReading {
         partition: log.id().partition,
         extent: LogExtent {
-            first_offset: log.log_start_offset(),
+            first_offset: led.log_start_offset(),
             next_offset: log.high_watermark(),
-            size_bytes,
+            size_bytes: tiered.map_or(local_bytes, |(bytes, end)| bytes + bytes_from(log, local_bytes, end)),
+            tier: tiered.map(|(tiered_bytes, _)| TierExtent { local_bytes, tiered_bytes, waiting_since_ms }),
             last_append_ms: log.last_append_ms(),
             in_memory_since_ms,
         },

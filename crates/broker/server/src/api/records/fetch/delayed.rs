@@ -99,6 +99,8 @@ impl DelayedFetch {
     /// Follows some logs after their first read, until the result is dropped. Releases the records, because a client may wait for minutes.
     pub(super) fn watch(self: &Arc<Self>, targets: &[Target], reading: Reading) -> Vec<Watch> {
         let awaited = targets.iter().zip(&reading.partitions).filter(|(target, _)| !target.is_withheld);
+        // New records add nothing for a reader that waits for the tier.
+        let awaited = awaited.filter(|(_, read)| read.as_ref().is_ok_and(|read| read.loading.is_none()));
         let partitions = awaited.filter_map(|(target, read)| {
             Some(AwaitedPartition::new(target.partition.as_ref().ok()?, read.as_ref().ok()?, target.requested))
         });

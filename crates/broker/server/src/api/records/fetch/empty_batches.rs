@@ -11,6 +11,7 @@ use protocol::ErrorCode;
 use protocol::records::{BatchHeader, Batches, RecordRefs, open_batch, verify};
 use storage::{AbortedTransaction, ReadLimit, ReadRequest, SliceData};
 
+use crate::partitions::tier::TierReader;
 use crate::partitions::{Partition, PartitionRead};
 
 /// Consumers with a later version of Fetch get the batches as they are stored.
@@ -70,6 +71,7 @@ fn is_empty_from(offset: i64, header: &BatchHeader, batch: &[u8]) -> bool {
 /// Returns the next batches with records and their size, starting with `read`, the result of `request`. If there are none, returns the
 /// size 0 and at most the last empty batch, with which a consumer reaches the end offset.
 pub(super) fn filter(
+    reader: TierReader,
     partition: &Partition,
     mut read: PartitionRead,
     request: ReadRequest,
@@ -80,7 +82,7 @@ pub(super) fn filter(
     let mut search =
         ReadRequest { offset, max_bytes: request.max_bytes.min(READ_BYTES), min_one_batch: true, ..request };
     if offset != request.offset || read.slice.data.len() > READ_BYTES {
-        read = partition.read(search)?;
+        read = reader.read(partition, search)?;
     }
     let mut searched_bytes = 0;
     loop {
@@ -99,7 +101,7 @@ pub(super) fn filter(
             *partition.empty_run.lock() = request.offset..search.offset;
             searched_bytes += run.len();
             if search.offset < read.slice.readable_end && searched_bytes < SEARCH_BYTES_MAX {
-                read = partition.read(search)?;
+                read = reader.read(partition, search)?;
                 continue;
             }
             batches.extend((!matches!(version, KAFKA_GO_VERSION | KAFKA_PYTHON_VERSION)).then_some(last));

@@ -7,31 +7,38 @@ use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::records::{BatchHeader, Batches, RecordRefs, open_batch};
 use protocol::{ErrorCode, Records};
-use storage::{AppendError, AppendInfo, Log, Origin};
+use storage::{AppendError, AppendInfo, Origin, ReadLimit, ReadRequest};
 use tokio::time::Instant;
 
 use super::letters::LetterBatch;
 use super::topic::LetterPartition;
 use crate::Broker;
-use crate::coordinators::shell::read_runs;
+use crate::partitions::Partition;
+use crate::partitions::tier::{TierReader, TierUse};
 
 /// The records of a batch that is larger after decompression get letters without a copy.
 const INFLATED_BYTES_MAX: usize = 64 << 20;
+const READ_BYTES: usize = 1 << 20;
 /// The time for which the leader of a dead letter partition waits for its followers.
 const REPLICATION_TIMEOUT_MS: u16 = 20_000;
 
 /// Offers the records of the source to a batch until it is full. Stops at a record that it cannot read. Can wait for the disk.
-pub(super) fn copy_records(source: &Log, letters: &mut LetterBatch) {
-    while let Some(offset) = letters.next_offset() {
-        let runs = read_runs(source, offset.max(source.log_start_offset())).unwrap_or_default();
-        for (header, batch) in runs.iter().flat_map(|run| Batches::new(run).map_while(Result::ok)) {
+/// Returns the chunk that it needs from the tier to continue.
+pub(super) fn copy_records(reader: TierReader, source: &Partition, letters: &mut LetterBatch) -> Option<TierUse> {
+    loop {
+        let next = letters.next_offset()?;
+        let offset = next.max(source.log_start_offset());
+        let request = ReadRequest { offset, max_bytes: READ_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd };
+        let read = reader.read(source, request).ok()?;
+        let Some(run) = source.log.load(read.slice.data).ok()? else { return read.tiered };
+        for (header, batch) in Batches::new(&run).map_while(Result::ok) {
             if letters.next_offset().is_some_and(|next| next < header.next_offset()) {
                 copy_batch(&header, batch, letters);
                 letters.skip_to(header.next_offset());
             }
         }
-        if letters.next_offset() == Some(offset) {
-            return;
+        if letters.next_offset() == Some(next) {
+            return None;
         }
     }
 }

@@ -15,7 +15,6 @@ use host::threads::Mutex;
 use protocol::ErrorCode;
 use quorum::CommittedImage;
 use share_partition::DeadRecords;
-use storage::Log;
 use thiserror::Error;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -27,6 +26,7 @@ use super::lanes::Lanes;
 use crate::Broker;
 use crate::coordinators::topic_creation::request_topic;
 use crate::meters::LogLimiter;
+use crate::partitions::Partition;
 
 /// The first level of `share.version` with dead letters.
 const SHARE_VERSION_MIN: i16 = 2;
@@ -119,7 +119,7 @@ impl Writer {
     /// Removes the records from the list as their letters become durable.
     async fn write_all(&self, remaining: &mut Vec<DeadRecords>) -> Result<(), WriteError> {
         // The ranges can come from stored state, which any client with ClusterAction can write.
-        let end_offset = self.source()?.log_end_offset();
+        let end_offset = self.source()?.log.log_end_offset();
         remaining.iter_mut().for_each(|records| records.last_offset = records.last_offset.min(end_offset - 1));
         remaining.retain(|records| (0..=records.last_offset).contains(&records.first_offset));
         remaining.sort_by_key(|records| records.first_offset);
@@ -171,28 +171,30 @@ impl Writer {
 
     async fn build(&self, partition: LetterPartition, records: &[DeadRecords]) -> Result<Letters, WriteError> {
         let (source, now_ms) = (self.source()?, self.broker.node.host.clock.now_ms());
-        let topic = source.id().topic.to_string();
+        let topic = source.log.id().topic.to_string();
         let mut batch = LetterBatch::new(self.key.clone(), topic, records, partition.batch_bytes_max, now_ms);
         if !topic::copies_records(&self.broker.node.published().image, &self.key.group_id) {
             return Ok(batch.finish());
         }
-        let copied = quorum::spawn_blocking(move || {
-            logs::copy_records(&source, &mut batch);
-            batch.finish()
-        });
-        copied.await.map_err(|_| WriteError::SourceLost)
+        loop {
+            let (broker, source) = (Arc::clone(&self.broker), self.source()?);
+            let copy = move || (logs::copy_records(broker.reader(), &source, &mut batch), batch);
+            let missing;
+            (missing, batch) = quorum::spawn_blocking(copy).await.map_err(|_| WriteError::SourceLost)?;
+            match self.broker.reader().follow_up(&self.source()?, missing) {
+                Some(loading) => loading.changed().await,
+                None => return Ok(batch.finish()),
+            }
+        }
     }
 
     fn destination(&self, published: &CommittedImage) -> Result<Destination, TopicError> {
         topic::destination(&published.image, &self.broker.node.config(), &self.key.group_id, self.key.partition)
     }
 
-    fn source(&self) -> Result<Arc<Log>, WriteError> {
+    fn source(&self) -> Result<Arc<Partition>, WriteError> {
         let partition = self.broker.partitions.served.get(self.key.topic_id, self.key.partition);
-        partition
-            .filter(|_| !self.broker.node.stopping.get())
-            .map(|led| Arc::clone(&led.log))
-            .ok_or(WriteError::SourceLost)
+        partition.filter(|_| !self.broker.node.stopping.get()).ok_or(WriteError::SourceLost)
     }
 
     /// Logs and counts a failure. Returns the error for the callers.
@@ -208,7 +210,7 @@ impl Writer {
         if let Some(suppressed) =
             self.broker.coordinators.dead_letters.failures.admit(self.broker.node.host.clock.monotonic())
         {
-            let partition = self.source().ok().map(|log| log.id().to_string());
+            let partition = self.source().ok().map(|led| led.log.id().to_string());
             let (group, first_offset) = (&*self.key.group_id, remaining.first().map(|records| records.first_offset));
             tracing::error!(group, partition, first_offset, records, suppressed, %error, "archiving records without dead letters");
         }

@@ -1,0 +1,86 @@
+//! Tiered storage (KIP-405): old records live in a store that all brokers share. The crate `tier` has the formats and the rules.
+//!
+//! | module | task |
+//! |---|---|
+//! | `leader` | the task of each leader, and its commits |
+//! | `upload`, `retention` | its two loops: the first stores objects and deletes garbage, and the second raises the log start offset |
+//! | `pieces`, `backup` | what only a restore reads: the newest records, and the metadata |
+//! | `erasures`, `rewrite` | remove erased records from the store |
+//! | `status` | waiting segments and errors |
+//! | `deletion` | deletes the folders of topics that are no longer tiered |
+//! | `downloads` | loads manifests, indexes and chunks in the background, and caches them |
+//! | `start`, `start_loads` | start a log at the tier's end, and allow local retention |
+//! | `read`, `lookup` | records below the local start, and their offsets by timestamp and by leader epoch |
+
+pub(crate) mod backup;
+pub(crate) mod deletion;
+mod downloads;
+pub(crate) mod erasures;
+pub(crate) mod leader;
+mod lookup;
+mod pieces;
+mod read;
+pub(crate) mod retention;
+mod rewrite;
+pub(crate) mod start;
+pub(crate) mod start_loads;
+pub(crate) mod status;
+mod upload;
+
+use ::tier::FormatError;
+use store::StoreError;
+
+pub(crate) use lookup::LAG_DOWNLOADS_MAX;
+pub(crate) use read::{Loading, TierReader, TierUse};
+
+/// The state of tiered storage on a broker.
+#[derive(Default)]
+pub(crate) struct Tier {
+    downloads: downloads::Downloads,
+    loads: start_loads::Loads,
+    awaited: read::Awaited,
+    prefetches: read::Permits<32>,
+    searches: read::Permits<8>,
+    decompressions: read::Permits<1>,
+    leaders: leader::Leaders,
+    pieces: pieces::Turns,
+    writes: erasures::Writes,
+    last_error: status::LastError,
+}
+
+/// Why an operation on the tier has failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum TierError {
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    #[error(
+        "this broker keeps the local segments, because it cannot find the partition's manifest in its store. Check that rsm.config.url \
+         names the same store on all brokers. A directory must be shared. The cause: {0}"
+    )]
+    Unseen(StoreError),
+    #[error("the replica must start at the end of the tier, and waits until it can read the store. The cause: {0}")]
+    Start(Box<TierError>),
+    #[error("the last object of {key} has no usable producer state: {reason}. Replace its files with a copy")]
+    NoProducers { key: String, reason: String },
+    #[error(
+        "{key} in the store is damaged: {error}. Replace it with a copy, or skip its records with `yeoul delete-records`"
+    )]
+    Damaged { key: String, error: FormatError },
+    #[error("the manifest lists no object with offset {0}. Skip the missing records with `yeoul delete-records`")]
+    Unlisted(i64),
+    #[error("the broker is stopping")]
+    Stopping,
+    #[error(
+        "the store does not match the metadata at {0}, so the leader neither uploads nor deletes there. Check that `rsm.config.url` \
+         names the same store on all brokers, and that nothing else changes it"
+    )]
+    OtherStore(String),
+    #[error("the controller has not accepted a change of the tier: {0:?}. If this lasts, run `yeoul status`")]
+    Commit(protocol::ErrorCode),
+    /// An obstacle that usually ends by itself.
+    #[error("{0}")]
+    Busy(String),
+    /// The leader cannot read the records to upload.
+    #[error("{0}")]
+    LocalLog(String),
+}

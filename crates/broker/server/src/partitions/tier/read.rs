@@ -1,0 +1,288 @@
+//! Reads a partition for a client, from its log or from the tier.
+//!
+//! 1. [`TierReader::read`] uses only the chunks in memory, so it never waits for the store. It can run on any thread.
+//! 2. [`TierReader::follow_up`] starts the download of a missing chunk, or the read-ahead.
+//! 3. The reader tries again when the download has ended. If its fetch ends earlier, the next fetch finds the chunk.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use ::tier::reading::{aborted_in, spans};
+use ::tier::{CHUNK_BYTES, Folder, objects_from};
+use bytes::Bytes;
+use futures::future::join_all;
+use host::threads::Mutex;
+use protocol::ErrorCode;
+use protocol::messages::{TierAbort, TierPointer};
+use protocol::records::Batches;
+use quorum::watch;
+use storage::{AbortedTransaction, Log, LogSlice, ReadLimit, ReadRequest, SliceData};
+use store::StoreError;
+use tokio::time::sleep;
+
+use super::downloads::{Chunk, ChunkSource};
+use super::{Tier, TierError};
+use crate::node::Node;
+use crate::partitions::{Partition, PartitionRead};
+
+/// The limit for the offsets that wait for a chunk. Further readers get empty responses, and try again.
+const AWAITED_MAX: usize = 1_024;
+/// After a failure, readers get the error for this time without a new request to the store.
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+/// A download leaves the queue if no reader has asked for it during this time.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A slice keeps its whole chunk in memory. A response gets copies if the chunk is this many times larger.
+const SLICE_OVERHEAD_MAX: usize = 8;
+
+/// The downloads for which readers wait, by folder and offset.
+pub(super) type Awaited = Mutex<BTreeMap<(Folder, i64), Arc<Wait>>>;
+
+/// The part of the tier in a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TierUse {
+    /// The read is empty, because the chunk with this offset is not in memory. This is not the end of the partition.
+    Missing(i64),
+    /// The batches are from the tier. The reader will soon need `ahead` chunks from `next_offset` on.
+    Found { next_offset: i64, ahead: usize },
+}
+
+/// The download of a missing chunk. The watchers of the log also learn of its end.
+#[derive(Clone)]
+pub(crate) struct Loading(Option<Arc<Wait>>);
+
+pub(super) struct Wait {
+    has_failed: watch::Receiver<bool>,
+    is_repeated: AtomicBool,
+}
+
+impl Wait {
+    /// Completes when only the table and the task know this wait. A departed reader must not fill the cache with unread chunks.
+    async fn abandoned(self: Arc<Self>) {
+        while self.is_repeated.swap(false, Ordering::Relaxed) || Arc::strong_count(&self) > 2 {
+            sleep(PATIENCE).await;
+        }
+    }
+}
+
+impl Loading {
+    pub(crate) fn has_failed(&self) -> bool {
+        self.0.as_ref().is_some_and(|wait| wait.has_failed.get())
+    }
+
+    /// Waits until a new read can have another result.
+    pub(crate) async fn changed(self) {
+        let had_failed = self.has_failed();
+        match self.0 {
+            Some(wait) => drop(wait.has_failed.clone().wait_for(|failed| *failed != had_failed).await),
+            None => sleep(FAILURE_PAUSE).await,
+        }
+    }
+}
+
+/// Reads partitions with and without a tier.
+#[derive(Clone, Copy)]
+pub(crate) struct TierReader<'a> {
+    pub(crate) node: &'a Arc<Node>,
+    pub(crate) tier: &'a Arc<Tier>,
+}
+
+impl TierReader<'_> {
+    /// Like [`Partition::read`], and continues in the tier. Pass the result to [`follow_up`](Self::follow_up).
+    pub(crate) fn read(self, partition: &Partition, mut request: ReadRequest) -> Result<PartitionRead, ErrorCode> {
+        loop {
+            // Local retention follows the pointer. So a pointer from after the read covers all that the read has missed.
+            let mut local = partition.read(request);
+            let Some(tier) = partition.tier() else { return local };
+            local.iter_mut().for_each(|read| read.slice.log_start_offset = tier.pointer.start);
+            let (offset, log) = (request.offset, &partition.log);
+            match local {
+                local if request.up_to == ReadLimit::Acknowledged => return local,
+                Err(ErrorCode::OffsetOutOfRange) | Ok(_) if offset < tier.pointer.start => {
+                    return Err(ErrorCode::OffsetOutOfRange);
+                }
+                Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) if offset < tier.pointer.end => {}
+                // Another replica has the records between the tier and this log.
+                Err(ErrorCode::OffsetOutOfRange) if offset < log.log_start_offset() => {
+                    return Err(ErrorCode::KafkaStorageError);
+                }
+                local => return local,
+            }
+            let mut read = without_records(log, &tier.pointer, request.up_to);
+            if offset >= read.slice.readable_end || (request.max_bytes == 0 && !request.min_one_batch) {
+                return Ok(read);
+            }
+            match self.tier.downloads.cached(&tier.folder, offset) {
+                None => return Ok(PartitionRead { tiered: Some(TierUse::Missing(offset)), ..read }),
+                Some(gap) if gap.batches.is_empty() => request.offset = gap.end_offset(),
+                Some(chunk) => return self.fill(&mut read, log, &chunk, request).map(|()| read),
+            }
+        }
+    }
+
+    fn fill(self, read: &mut PartitionRead, log: &Log, chunk: &Chunk, request: ReadRequest) -> Result<(), ErrorCode> {
+        let (batches, next_offset) = take_batches(log, chunk, request, read.slice.readable_end)?;
+        if !batches.is_empty() {
+            read.slice.data = SliceData::Memory(batches);
+            let overlapping = || aborted_in(&chunk.aborted, request.offset..next_offset).map(aborted_transaction);
+            read.aborted.iter_mut().for_each(|aborted| aborted.extend(overlapping()));
+        }
+        let downloads = &self.tier.downloads;
+        downloads.note_read(self.node, chunk);
+        let ahead = if next_offset < chunk.end_offset() { 0 } else { downloads.note_finished(self.node, chunk) };
+        read.tiered = Some(TierUse::Found { next_offset, ahead });
+        Ok(())
+    }
+
+    /// Starts the downloads after a read. Returns `Some` exactly if a chunk was missing.
+    pub(crate) fn follow_up(self, partition: &Arc<Partition>, tiered: Option<TierUse>) -> Option<Loading> {
+        match tiered? {
+            TierUse::Missing(offset) => return Some(Loading(self.request(partition, offset))),
+            TierUse::Found { ahead: 0, .. } => {}
+            TierUse::Found { next_offset, ahead } => self.prefetch(partition, next_offset, ahead),
+        }
+        None
+    }
+
+    fn request(self, partition: &Arc<Partition>, offset: i64) -> Option<Arc<Wait>> {
+        let (key, mut awaited) = ((partition.tier()?.folder.clone(), offset), self.tier.awaited.lock());
+        if awaited.contains_key(&key) || awaited.len() >= AWAITED_MAX {
+            return awaited.get(&key).inspect(|wait| wait.is_repeated.store(true, Ordering::Relaxed)).cloned();
+        }
+        let (failed, has_failed) = watch::channel(false);
+        let wait = Arc::new(Wait { has_failed, is_repeated: true.into() });
+        awaited.insert(key.clone(), Arc::clone(&wait));
+        let abandoned = Arc::clone(&wait).abandoned();
+        let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
+        self.node.spawn_until_stop(async move {
+            let reader = TierReader { node: &node, tier: &tier };
+            let loaded = tokio::select! {
+                biased;
+                loaded = reader.with_newest_pointer(&partition, || reader.load(&partition, offset)) => loaded,
+                () = abandoned => Ok(()),
+            };
+            if loaded.is_err() {
+                failed.send_replace(true);
+                sleep(FAILURE_PAUSE).await;
+            }
+            tier.awaited.lock().remove(&key);
+            partition.log.wake_watchers();
+        });
+        Some(wait)
+    }
+
+    /// Repeats work whose objects a newer manifest has replaced. Reports other failures.
+    pub(super) async fn with_newest_pointer<T, F: Future<Output = Result<T, TierError>>>(
+        self,
+        partition: &Partition,
+        work: impl Fn() -> F,
+    ) -> Result<T, ErrorCode> {
+        let manifest = || partition.tier().map(|tier| tier.pointer.manifest.clone());
+        loop {
+            let before = manifest();
+            match work().await {
+                Ok(done) => return Ok(done),
+                Err(TierError::Store(StoreError::NotFound(_))) if manifest() != before => {}
+                Err(TierError::Stopping) => return Err(ErrorCode::NotLeaderOrFollower),
+                Err(error) => {
+                    partition.tier().iter().for_each(|tier| self.tier.report(self.node, &tier.folder, &error));
+                    return Err(ErrorCode::KafkaStorageError);
+                }
+            }
+        }
+    }
+
+    async fn load(self, partition: &Partition, offset: i64) -> Result<(), TierError> {
+        match self.locate(partition, offset, 1).await?.pop() {
+            Some(source) => self.tier.downloads.chunk(self.node, source).await.map(drop),
+            None if offset < partition.log_start_offset() => Ok(()),
+            None => Err(TierError::Unlisted(offset)),
+        }
+    }
+
+    /// Loads chunks if the cache has room. The reader that needs them reports a failure.
+    pub(super) fn prefetch(self, partition: &Arc<Partition>, offset: i64, count: usize) {
+        let permit = Arc::clone(&self.tier.prefetches.0).try_acquire_owned();
+        let Some(permit) = permit.ok().filter(|_| offset < partition.log.log_start_offset()) else { return };
+        let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
+        self.node.spawn_until_stop(async move {
+            let sources = TierReader { node: &node, tier: &tier }.locate(&partition, offset, count).await;
+            let _ = sources.into_iter().flatten().all(|source| tier.downloads.prefetch(&node, source));
+            drop(permit);
+        });
+    }
+
+    /// Returns up to `count` consecutive chunks, of which the first covers `offset`.
+    async fn locate(self, partition: &Partition, offset: i64, count: usize) -> Result<Vec<ChunkSource>, TierError> {
+        let Some(tier) = partition.tier() else { return Ok(Vec::new()) };
+        let (folder, mut sources) = (&tier.folder, Vec::new());
+        let manifest = self.tier.manifest(self.node, folder, &tier.pointer.manifest).await?;
+        let local_start = partition.log.log_start_offset().max(offset + 1);
+        let mut objects = objects_from(&manifest, offset);
+        objects = &objects[..objects.partition_point(|object| object.base_offset < local_start)];
+        if objects.first().is_some_and(|first| first.base_offset > offset) {
+            return Ok(sources);
+        }
+        while let Some(next) = objects.first().filter(|_| sources.len() < count) {
+            // Small objects would otherwise cost a round trip each.
+            let together = (count - sources.len()).div_ceil(1 + next.bytes as usize / CHUNK_BYTES).min(objects.len());
+            let indexes = Vec::from_iter(objects[..together].iter().map(|it| self.tier.index(self.node, folder, it)));
+            let indexes = join_all(indexes).await;
+            for (object, index) in objects.iter().zip(indexes) {
+                let index = index?;
+                let spans = spans(object, &index, offset).into_iter().take(count - sources.len());
+                sources.extend(spans.map(|span| ChunkSource::new(folder, &manifest, object, &index, span)));
+            }
+            objects = &objects[together..];
+        }
+        Ok(sources)
+    }
+}
+
+fn without_records(log: &Log, pointer: &TierPointer, up_to: ReadLimit) -> PartitionRead {
+    // In this order, because each can rise up to the next.
+    let slice = LogSlice {
+        readable_end: log.readable_end(up_to),
+        last_stable_offset: log.last_stable_offset(),
+        high_watermark: log.high_watermark(),
+        log_end_offset: log.log_end_offset(),
+        log_start_offset: pointer.start,
+        data: SliceData::Empty,
+    };
+    PartitionRead { slice, aborted: (up_to == ReadLimit::LastStable).then(Vec::new), tiered: None }
+}
+
+/// Returns the requested batches below `limit` without their erased records, and the offset after them.
+fn take_batches(log: &Log, chunk: &Chunk, request: ReadRequest, limit: i64) -> Result<(Vec<Bytes>, i64), ErrorCode> {
+    let (mut batches, mut bytes, mut next_offset) = (Vec::new(), 0, request.offset);
+    for batch in Batches::new(&chunk.batches) {
+        let (header, batch) = batch.map_err(|_| ErrorCode::KafkaStorageError)?;
+        if header.next_offset() <= request.offset {
+            continue;
+        }
+        let fits = bytes + batch.len() <= request.max_bytes || (request.min_one_batch && bytes == 0);
+        if !fits || header.base_offset >= limit {
+            break;
+        }
+        batches.push(log.without_erased(chunk.batches.slice_ref(batch)).map_err(|_| ErrorCode::KafkaStorageError)?);
+        (bytes, next_offset) = (bytes + batch.len(), header.next_offset());
+    }
+    if bytes < chunk.batches.len() / SLICE_OVERHEAD_MAX {
+        batches.iter_mut().for_each(|batch| *batch = Bytes::copy_from_slice(batch));
+    }
+    Ok((batches, next_offset))
+}
+
+fn aborted_transaction(&TierAbort { producer_id, first_offset, last_offset }: &TierAbort) -> AbortedTransaction {
+    AbortedTransaction { producer_id, first_offset, last_offset, last_stable_offset: first_offset }
+}
+
+/// Limits the tasks of one kind, which a hanging store would accumulate.
+pub(super) struct Permits<const COUNT: usize>(pub(super) Arc<tokio::sync::Semaphore>);
+
+impl<const COUNT: usize> Default for Permits<COUNT> {
+    fn default() -> Self {
+        Permits(Arc::new(tokio::sync::Semaphore::new(COUNT)))
+    }
+}

@@ -1,0 +1,91 @@
+"""Moves records to a store, reads them from there, and restores a cluster. `--only=TEXT` selects the scenarios with this text."""
+
+import argparse
+import sys
+import tempfile
+from collections import namedtuple
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.harness.broker import default_kind
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
+from tests.harness.object_stores import Azurite, SeaweedFs
+from tests.harness.suite import Suite
+from tests.storage.tiering import backups, deletions, downloads, operation, readers, recovery, replicas, starts, stores, total_loss, uploads
+from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
+
+CLUSTERS_AT_ONCE = 4
+SINGLE, THREE, SEPARATE = [COMBINED], [COMBINED] * 3, [BROKER, BROKER, BROKER, CONTROLLER]
+
+Layout = namedtuple("Layout", "scenarios roles store properties", defaults=[Directory, SHORT_INTERVALS])
+LAYOUTS = {
+    "total loss": Layout([replicas.new_replica, total_loss.total_loss], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "readers": Layout(readers.SCENARIOS, SINGLE),
+    "S3": Layout(stores.SCENARIOS, SINGLE, SeaweedFs),
+    "erasure": Layout([backups.erasure], SINGLE),
+}
+LONG_LAYOUTS = {
+    "single uploader": Layout(uploads.SINGLE_SCENARIOS, SINGLE),
+    "replicated uploader": Layout(uploads.CLUSTER_SCENARIOS, SEPARATE),
+    "erasure in a cluster": Layout([backups.pending_erasures, backups.throttled], SEPARATE),
+    "erasure with a witness": Layout([backups.erasure], WITH_WITNESS),
+    "erasure in S3": Layout([backups.outage], SINGLE, SeaweedFs),
+    "default timing": Layout([total_loss.default_timing], THREE, properties=total_loss.AUTHORIZER),
+    "outages": Layout(stores.LONG_SCENARIOS, SINGLE, SeaweedFs),
+    "replicas": Layout(replicas.LONG_SCENARIOS, SEPARATE),
+    "replica starts": Layout(starts.LONG_SCENARIOS, SEPARATE),
+    "deletions": Layout(deletions.SCENARIOS, SINGLE),
+    "further clients": Layout([*readers.LONG_SCENARIOS, stores.quotas], SINGLE),
+    "S3 cluster": Layout([replicas.former_leader, total_loss.total_loss], THREE, SeaweedFs, SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "Azure": Layout([*stores.SCENARIOS, total_loss.total_loss], SINGLE, Azurite, SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "operation, feature": Layout([operation.feature], [BROKER, CONTROLLER]),
+    "operation, figures": Layout([operation.figures], SINGLE),
+    "operation, default": Layout([operation.default_store], SINGLE),
+    "recovery, rehearsal": Layout([recovery.rehearsal], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "recovery, damage": Layout([recovery.damage], SINGLE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
+    "recovery, second loss": Layout([recovery.second_loss], [BROKER, CONTROLLER]),
+    "recovery, way back": Layout([recovery.way_back], [BROKER, BROKER, CONTROLLER]),
+    "downloads": Layout([downloads.damage, downloads.removed, downloads.lag, downloads.crowd], SINGLE),
+    "downloads, slow": Layout([downloads.slow_tools, downloads.dead_letters], SINGLE, SeaweedFs),
+    "downloads, cluster": Layout([downloads.epochs], THREE),
+    "witness": Layout([replicas.witness, starts.idle_witness], WITH_WITNESS),
+}
+
+
+def play(cluster, scenario):
+    cluster.start().wait_until_in_sync()
+    return scenario(cluster)
+
+
+def run(suite, name, layout, only):
+    """Runs the scenarios of a layout. After a failure, the remaining scenarios get a new cluster and a new store."""
+    pending = [scenario for scenario in layout.scenarios if any(text in f"{name}: {scenario.__doc__}" for text in only)]
+    while pending:
+        with tempfile.TemporaryDirectory(prefix="yeoul-tiering-") as home, layout.store(Path(home, "store"), "tier") as store:
+            cluster = TieredCluster(home, layout.roles, store, layout.properties)
+            try:
+                while pending:
+                    scenario = pending.pop(0)
+                    if not suite.step(f"{name}: {scenario.__doc__}", play, cluster, scenario):
+                        cluster.report_failure()
+                        break
+            finally:
+                cluster.kill()
+
+
+def main():
+    if default_kind() != "yeoul":
+        print("Apache Kafka ships no store for its tier, so this suite has no checks for it.")
+        return 0
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--only", action="append")
+    only = parser.parse_known_args()[0].only or [""]
+    suite = Suite("tiering")
+    layouts = LAYOUTS | {name: layout for name, layout in LONG_LAYOUTS.items() if suite.nightly(f"the layout {name}")}
+    with ThreadPoolExecutor(CLUSTERS_AT_ONCE) as pool:
+        list(pool.map(lambda name: run(suite, name, layouts[name], only), layouts))
+    return suite.end() if suite.passed or suite.failed else f"no scenario contains {' or '.join(only)}"
+
+
+if __name__ == "__main__":
+    sys.exit(main())
