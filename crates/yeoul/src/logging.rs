@@ -206,7 +206,9 @@ where
         LogFormat::Text if with_time => lines.boxed(),
         LogFormat::Text => lines.without_time().boxed(),
     };
-    tracing_subscriber::registry().with(filter).with(lines).init();
+    // `object_store` logs each retry, and its lines can contain credentials. The tier reports the failures itself.
+    let own = Targets::new().with_default(LevelFilter::TRACE).with_target("object_store", LevelFilter::OFF);
+    tracing_subscriber::registry().with(filter).with(own).with(lines).init();
     // The reload only fails if the subscriber no longer exists.
     Box::new(move |filter| drop(handle.reload(filter)))
 }

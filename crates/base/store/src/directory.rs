@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::paced::PacedFile;
+use crate::paced::DirectFile;
 use crate::{Access, Listed, Store, StoreError, Upload, async_trait, relative, within};
 
 /// The limit for uploads, and the limit for all other calls.
@@ -190,7 +190,7 @@ impl Root {
 
     fn write(&self, path: &Path, mut steps: mpsc::Receiver<Step>) -> io::Result<()> {
         // A deletion can remove the new folder while it is still empty.
-        let mut file = PacedFile::create(path).or_else(|_| PacedFile::create(path))?;
+        let mut file = DirectFile::create(path).or_else(|_| DirectFile::create(path))?;
         self.check()?;
         loop {
             match steps.blocking_recv() {

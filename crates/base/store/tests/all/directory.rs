@@ -33,6 +33,19 @@ async fn objects_are_replaced_read_listed_and_deleted_with_their_folders() {
 }
 
 #[tokio::test]
+async fn parts_of_any_size_keep_their_order() {
+    let (_parent, _, store) = directory();
+    let (mut upload, mut content) = (store.upload("a").await.unwrap(), Vec::new());
+    for size in [0, 1 << 20, 1, (1 << 20) - 2, 7, 3 << 20] {
+        let part = Vec::from_iter((content.len()..).take(size).map(|at| (at % 251) as u8));
+        content.extend(&part);
+        upload.write(part.into()).await.unwrap();
+    }
+    upload.finish().await.unwrap();
+    assert!(store.get("a").await.unwrap() == content);
+}
+
+#[tokio::test]
 async fn an_unfinished_upload_is_listed_until_it_is_dropped_or_deleted() {
     let (_parent, _, store) = directory();
     let [dropped, deleted] = [store.upload("a").await.unwrap(), store.upload("a").await.unwrap()];

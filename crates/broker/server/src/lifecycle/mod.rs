@@ -7,6 +7,7 @@
 //! | `publisher` | applies committed metadata to settings, logs and coordinators |
 //! | `replacement` | lets a new node take the place of a dead one |
 //! | `erasures` | completes and expires erasures on the active controller |
+//! | `tier_notices` | logs the first tiered topic, and a missing store |
 //! | `takeover` | lets one of two voters continue alone |
 
 pub(crate) mod publisher;
@@ -18,6 +19,7 @@ mod log_dirs;
 mod start;
 mod stop;
 mod takeover;
+mod tier_notices;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -60,6 +62,8 @@ pub struct ServerOptions {
     pub allows_missing_voters: bool,
     /// With a console, the node notes changes for it, and the HTTP listener has a default address.
     pub console: Option<Console>,
+    /// Replaces the store at `rsm.config.url`, for example in a simulation.
+    pub tier_store: Option<Arc<dyn store::Store>>,
 }
 
 /// A running node.
@@ -110,6 +114,11 @@ impl Server {
     /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
         &self.broker.node.cluster_id
+    }
+
+    /// Returns the newest committed metadata that this node has.
+    pub fn metadata(&self) -> Arc<quorum::CommittedImage> {
+        self.broker.node.quorum.image()
     }
 
     /// Returns the logs in the online directories of `log.dirs`.

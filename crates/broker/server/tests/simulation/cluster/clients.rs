@@ -35,6 +35,7 @@ use super::layout::{Layout, rack};
 use super::node::ip;
 use super::outcomes::{Outcomes, TransactionReader};
 use super::share_group::ShareGroup;
+use super::tiers::{self, Tiers};
 use super::unclean::{UNCLEAN_TOPIC, UncleanTopic};
 use super::{CLIENTS, administrator, directories, reassignments, transactions, voters};
 use crate::clients::{PARTITIONS, TOPIC};
@@ -73,6 +74,7 @@ pub struct Clients {
     pub unclean: UncleanTopic,
     pub absence: Absence,
     pub erasures: Erasures,
+    pub tiers: Rc<Tiers>,
     pub layout: Layout,
     /// The disk of each node. The operator reads its directory id.
     pub disks: RefCell<BTreeMap<i32, SimDisk>>,
@@ -99,6 +101,7 @@ impl Clients {
             unclean: UncleanTopic::default(),
             absence: Absence::default(),
             erasures: Erasures::default(),
+            tiers: Rc::default(),
             layout,
             disks: RefCell::default(),
             retired: Cell::new(None),
@@ -142,6 +145,9 @@ impl Clients {
         clients.extend(changes.moves_replicas.then(|| reassignments::run(connect()).boxed_local()));
         clients.extend(changes.changes_voters.then(|| voters::run(connect()).boxed_local()));
         clients.extend(self.has(Feature::Erasures).then(|| self.erasures.run(connect()).boxed_local()));
+        if self.has(Feature::Tiering) {
+            clients.extend([tiers::run(connect()).boxed_local(), self.read_again(connect()).boxed_local()]);
+        }
         clients.count().await;
         if self.has(Feature::Erasures) {
             self.phase.set(Phase::Receipts);
@@ -306,6 +312,18 @@ impl Clients {
         }
     }
 
+    /// Reads a partition from its start, again and again. The other consumers rarely fall behind the local segments.
+    async fn read_again(&self, mut connections: Connections<'_>) {
+        while self.continues_after(2_000).await {
+            let partition = self.any_partition();
+            let mut position = Position::new(self, partition);
+            position.rack = self.any_of(&[String::new(), rack(self.any_broker())]);
+            while position.offset < self.history.end_offset(partition) && self.continues_after(100).await {
+                connections.retry(async |connections| position.fetch(connections, partition).await).await;
+            }
+        }
+    }
+
     async fn probe_leaders(&self, mut connections: Connections<'_>) {
         while self.continues_after(1_000).await {
             self.probe_leader(&mut connections, self.any_broker()).await;
@@ -441,7 +459,10 @@ pub async fn send_request(
     Some(produced)
 }
 
-pub async fn create_topic(connections: &mut Connections<'_>, topic: CreatableTopic) -> Option<()> {
+pub async fn create_topic(connections: &mut Connections<'_>, mut topic: CreatableTopic) -> Option<()> {
+    if connections.clients.has(Feature::Tiering) {
+        tiers::configure(connections.clients, &mut topic);
+    }
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 2_000, ..Default::default() };
     let error = connections.ask_any_broker(&request, 7).await?.topics[0].error_code;
     [0, ErrorCode::TopicAlreadyExists.code()].contains(&error).then_some(())

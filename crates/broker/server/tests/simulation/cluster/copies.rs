@@ -1,4 +1,4 @@
-//! The search for erased values in all files of the nodes.
+//! The search for erased values in all files of the nodes, and in the store.
 
 use std::collections::BTreeMap;
 
@@ -26,6 +26,21 @@ impl Cluster<'_> {
     pub(super) fn check_new_receipts(&self) {
         if self.clients.erasures.has_new_receipt.take() && !self.clients.events.contains(Event::RestoredSnapshot) {
             self.check_receipts();
+            self.search_store(|_| true);
+        }
+    }
+
+    /// A write that completes after its call has failed can outlive a receipt. `may_be_late` says which keys have that excuse.
+    pub(super) fn search_store(&self, may_be_late: impl Fn(&str) -> bool) {
+        let (requested, state) = (self.clients.erasures.requested.borrow(), self.clients.tiers.bucket.state());
+        let complete = requested.values().filter(|erasure| erasure.confirmed_by.is_some());
+        let values: Values<'_> = complete.flat_map(|erasure| self.values_of(erasure)).collect();
+        for (key, content) in
+            state.objects.iter().filter(|(key, _)| !(state.written_late.contains(*key) && may_be_late(key)))
+        {
+            if let Some((_, target)) = find_copy(content, &values) {
+                panic!("the erasure of offset={} is complete, but the store has a copy in {key}", target.record.offset);
+            }
         }
     }
 

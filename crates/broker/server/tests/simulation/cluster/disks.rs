@@ -57,9 +57,11 @@ impl Cluster<'_> {
     pub(super) fn check_disks(&mut self) {
         info!("the power fails, and the simulation compares the logs");
         self.check_receipts();
+        self.search_store(|key| self.clients.tiers.awaits_second_sweep(key));
         self.nodes.iter_mut().for_each(Node::lose_power);
         self.check_receipts();
-        let logs: BTreeMap<i32, Logs> = self.staying_brokers().map(|node| (node.id, recover(node))).collect();
+        let mut logs: BTreeMap<i32, Logs> = self.staying_brokers().map(|node| (node.id, recover(node))).collect();
+        logs.values_mut().for_each(|logs| self.clients.tiers.complete(self.clients, logs));
         let metadata_logs = logs.values().filter_map(|logs| logs.get(names::METADATA_DIR));
         let metadata_log = metadata_logs.max_by_key(|log| log.end()).expect("brokers copy the metadata log");
         for (&(topic, partition), ids) in self.clients.replicas.borrow().iter() {

@@ -60,6 +60,12 @@ pub enum Event {
     ErasureBesideDeletions,
     ErasureBesideUncleanElection,
     ReadDuringErasure,
+    TieredRecord,
+    RecordOnlyInTier,
+    ReadFromTier,
+    RewrittenObject,
+    LateWrite,
+    FaultAtStoreStep,
     ReadFromFollower,
 }
 

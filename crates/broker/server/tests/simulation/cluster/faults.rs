@@ -49,6 +49,9 @@ pub enum Fault {
     AlternatingReplicas,
     /// The two brokers beside a witness fail one after the other.
     Relay,
+    StoreOutage,
+    /// Another fault begins before or after a request to the store, or during a commit.
+    AtStoreStep,
 }
 
 /// The faults with their relative frequencies.
@@ -83,9 +86,12 @@ const FAULTS: [(Fault, usize); 24] = [
 pub fn choose_faults(random: &SeededRandom, layout: &Layout) -> Vec<Fault> {
     let chosen = FAULTS.into_iter().filter(|_| random.below(2) == 0);
     let alternations = layout.features.has(Feature::UncleanElections).then_some((Fault::AlternatingReplicas, 5));
+    let of_store =
+        layout.features.has(Feature::Tiering).then_some([(Fault::StoreOutage, 12), (Fault::AtStoreStep, 12)]);
     let faults = chosen
         .chain(alternations)
         .chain(layout.witness.map(|_| (Fault::Relay, 8)))
+        .chain(of_store.into_iter().flatten())
         .flat_map(|(fault, frequency)| vec![fault; frequency]);
     faults.chain([Fault::Kill]).collect()
 }
@@ -147,6 +153,11 @@ impl Cluster<'_> {
             Fault::RottenBatch => self.rot_batch(index),
             Fault::AlternatingReplicas => return self.alternate_replicas(),
             Fault::Relay => return self.relay(),
+            Fault::StoreOutage => self.disturb_store(id, until),
+            Fault::AtStoreStep => {
+                let fault = self.await_store_step(id);
+                return self.begin(fault, index, duration);
+            }
         }
         until
     }

@@ -29,6 +29,8 @@ pub enum Feature {
     TransactionVersion1,
     /// Every third seed has it.
     Erasures,
+    /// Every fifth seed has it.
+    Tiering,
 }
 
 /// The features with their shares of the runs in percent.
@@ -94,6 +96,20 @@ const SETTINGS: [(Feature, Choices); 3] = [
     ),
 ];
 
+const TIERING: Choices = &[
+    ("remote.log.storage.system.enable", &["true"]),
+    ("rsm.config.url", &["s3://simulated"]),
+    ("remote.log.manager.task.interval.ms", &["100", "500"]),
+    ("remote.log.manager.task.retry.backoff.ms", &["100", "500"]),
+    ("remote.log.manager.task.retry.backoff.max.ms", &["1000"]),
+    ("remote.log.manager.copier.thread.pool.size", &["1", "10"]),
+    ("yeoul.tier.backup.interval.ms", &["500", "2000"]),
+    ("log.roll.ms", &["300", "1000", "2000"]),
+    ("log.initial.task.delay.ms", &["0", "500"]),
+    ("log.retention.check.interval.ms", &["200", "1000"]),
+    ("log.segment.delete.delay.ms", &["0", "500"]),
+];
+
 #[derive(Clone, Debug)]
 pub struct Features {
     enabled: Vec<Feature>,
@@ -140,6 +156,14 @@ impl Features {
 
     pub fn enable(&mut self, feature: Feature) {
         self.enabled.push(feature);
+    }
+
+    /// A tiered topic cannot be compacted.
+    pub fn enable_tiering(&mut self, random: &SeededRandom) {
+        self.enabled.retain(|feature| *feature != Feature::Compaction);
+        self.cleanup.is_compacted = false;
+        self.enable(Feature::Tiering);
+        self.settings.extend(TIERING.iter().map(|(name, values)| (*name, any_of(random, values))));
     }
 
     pub fn has(&self, feature: Feature) -> bool {

@@ -4,6 +4,7 @@ mod absence;
 mod administrator;
 mod bad_machines;
 mod batches;
+mod bucket;
 mod clients;
 mod connections;
 mod consumer_group;
@@ -26,6 +27,7 @@ mod share_group;
 mod snapshots;
 mod stored;
 mod tests;
+mod tiers;
 mod transactions;
 mod unclean;
 mod voters;
@@ -41,6 +43,7 @@ use net::{Link, SimulatedNetwork};
 use sim::{Process, Schedule};
 use tracing::info;
 
+use crate::clients::PARTITIONS;
 use crate::seeds::Run;
 use clients::{Clients, Phase};
 use features::Feature;
@@ -62,6 +65,9 @@ fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
     let mut layout = Layout::new(&SeededRandom::new(!seed), has_witness);
     if seed % 3 == 1 || std::env::var_os("ERASURES").is_some() {
         layout.features.enable(Feature::Erasures);
+    }
+    if seed % 5 == 2 || std::env::var_os("TIERING").is_some() {
+        layout.features.enable_tiering(&SeededRandom::new(seed.rotate_left(32)));
     }
     simulate_faults(seed, layout, settings, |cluster| cluster.run_faults())
 }
@@ -161,9 +167,14 @@ impl<'a> Cluster<'a> {
     fn recover(&mut self) {
         info!("the faults have ended");
         self.run_until("all nodes serve", |cluster| cluster.nodes.iter().all(Node::serves_or_is_retired));
+        self.run_until("late changes complete", |cluster| cluster.clients.tiers.bucket.state().pending.is_empty());
+        let ends = Vec::from_iter((0..PARTITIONS).map(|partition| self.clients.history.end_offset(partition)));
         self.clients.phase.set(Phase::LastRequests);
         self.run_until("the clients finish", |cluster| cluster.client_process.has_ended());
         self.run_until("only replicas have logs", |cluster| cluster.only_replicas_have_logs());
+        if self.clients.has(Feature::Tiering) {
+            self.settle_tiers(&ends);
+        }
         self.check_quorum_leaders();
     }
 
@@ -202,6 +213,7 @@ impl<'a> Cluster<'a> {
         if !self.are_clients_paused {
             self.client_process.run_for(turn);
         }
+        self.run_store();
         self.check_new_receipts();
         sleep(turn);
     }

@@ -21,8 +21,9 @@ use tracing::info;
 
 use super::clients::{Clients, METADATA_TOPIC};
 use super::events::{Event, Events};
-use super::features::{SECOND_DIRECTORY, any_of};
+use super::features::{Feature, SECOND_DIRECTORY, any_of};
 use super::stored::check_aborted;
+use super::tiers::Tiers;
 use crate::support::CLUSTER_ID;
 use crate::world::{STARTED_MS, random_disk_speed};
 
@@ -83,6 +84,7 @@ pub struct Node {
     pub has_served: bool,
     pub options: ServerOptions,
     events: Rc<Events>,
+    tiers: Option<Rc<Tiers>>,
     random: SeededRandom,
     network: SimulatedNetwork,
     status: Rc<Status>,
@@ -99,6 +101,8 @@ impl Node {
         seed: u64,
     ) -> Node {
         let replacement = voters.is_none().then(Replacement::default);
+        let tiers = clients.has(Feature::Tiering).then(|| clients.tiers.clone());
+        let tier_store = tiers.as_ref().map(|tiers| tiers.bucket.client(config.node.id, !seed));
         let mut node = Node {
             id: config.node.id,
             config,
@@ -115,10 +119,12 @@ impl Node {
             has_served: false,
             options: ServerOptions {
                 replacement,
+                tier_store,
                 interrupt: Arc::default(),
                 ..clients.layout.features.options.clone()
             },
             events: clients.events.clone(),
+            tiers,
             random: SeededRandom::new(seed),
             network: network.clone(),
             status: Rc::default(),
@@ -165,9 +171,10 @@ impl Node {
         self.status.may_fail.set(self.status.may_fail.get() || self.has_disk_errors || self.is_damaged);
         let (id, host, config, status) = (self.id, self.host(), self.config.clone(), self.status.clone());
         let (network, options, events) = (self.network.clone(), self.options.clone(), self.events.clone());
+        let tiers = self.tiers.clone();
         self.process = Some(Process::start(&format!("node-{id}"), async move {
             info!("the process starts");
-            let result = serve(host, network, config, options, &status, &events).await;
+            let result = serve(host, network, config, options, &status, &events, tiers).await;
             info!(?result, "the process ends");
             // A replacement gives up if faults hide the majority for long.
             let is_expected = result.as_ref().err().is_none_or(|error| error.starts_with("cannot replace"));
@@ -287,6 +294,7 @@ async fn serve(
     options: ServerOptions,
     status: &Status,
     events: &Events,
+    tiers: Option<Rc<Tiers>>,
 ) -> Result<(), String> {
     let id = config.node.id;
     let sockets = Arc::new(network.host(ip(id), uptime()));
@@ -301,6 +309,7 @@ async fn serve(
         never = check_logs(id, &server, events) => never,
         never = scrub(&server, status) => never,
         never = end_hangs(status) => never,
+        Some(never) = async { tiers?.watch(&server).await } => never,
     };
     status.hang.take();
     status.is_serving.set(false);
