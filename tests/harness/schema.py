@@ -120,10 +120,10 @@ def messages(file="messages"):
 def private_messages():
     """Returns Yeoul's own messages by name. A field can have an earlier message as its type."""
     structs = {}
-    for message in messages("erasure").values():
+    for message in (messages("erasure") | messages("tier")).values():
         message.structs.update(structs)
         structs[message.name] = message
-    return messages("erasure")
+    return structs
 
 
 def message_named(name):

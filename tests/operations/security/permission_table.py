@@ -320,6 +320,8 @@ class Table:
                        *share_member_probes(), *share_delivery_probes(topic_id), *config_probes(), *token_probes(), *cluster_probes()]
         if self.broker.kind == "yeoul":
             self.probes += erasure_probes(admin, topic_id)
+            self.probes.append(Probe("RestoreTier", "CLUSTER", (0,), {"validate_only": True}))
+            self.probes.append(Probe("CommitTier", "CLUSTER", (0,), {"broker_id": 99}, listeners=(CONTROLLER,)))
         sets = dict.fromkeys(grants for probe in self.probes for grants in grant_sets(lines_of(probe)))
         self.addresses = {grants: f"127.1.{number // 200}.{number % 200 + 1}" for number, grants in enumerate(sets)}
         admin.set_acls(*[acl_of(address, *grant) for grants, address in self.addresses.items() for grant in grants])

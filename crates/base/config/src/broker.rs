@@ -10,6 +10,7 @@ mod replication;
 mod sections;
 mod share;
 mod streams;
+mod tier;
 mod transactions;
 mod unenforced;
 mod zookeeper;
@@ -22,6 +23,7 @@ pub use replication::{ReplicaSelector, Replication};
 pub use sections::{ConsumerGroups, GroupNames, Groups, Limits, LogCleaner, Logs, OffsetsTopic, Topics};
 pub use share::{ShareGroups, ShareTopic};
 pub use streams::StreamsGroups;
+pub use tier::Tier;
 pub use transactions::{TransactionTopic, Transactions};
 
 pub(crate) use consistency::check as check_consistency;
@@ -53,6 +55,8 @@ pub struct BrokerConfig {
     pub logs: Logs,
     /// Leaders and followers.
     pub replication: Replication,
+    /// Tiered storage.
+    pub tier: Tier,
     /// Log compaction.
     pub log_cleaner: LogCleaner,
     /// Limits and timeouts of groups.
@@ -84,6 +88,7 @@ impl BrokerConfig {
         let layers = layers_of(properties);
         let unenforced = [authorization::check(&layers), unenforced::check(&layers)].concat();
         match BrokerConfig::of_stopped_node(properties) {
+            Ok((config, _)) if let Some(error) = tier::check(&config) => Err([vec![error], unenforced].concat()),
             Ok(read) if unenforced.is_empty() => Ok(read),
             Ok(_) => Err(unenforced),
             Err(errors) => Err([errors, unenforced].concat()),
@@ -104,6 +109,7 @@ impl BrokerConfig {
         notices.extend(config.network.notices());
         notices.extend(file::unused_prefixes(&config.layers));
         notices.extend(authorization::notice(&config.layers));
+        notices.extend(tier::notice(&config.layers));
         Ok((config, notices))
     }
 
@@ -121,6 +127,7 @@ impl BrokerConfig {
             authorization: self.authorization.clone(),
             limits: Limits::read(&layers),
             monitoring: self.monitoring.with_dynamic(&layers),
+            tier: Tier::read(&layers),
             topics: Topics::read(&layers),
             logs: Logs::read(&layers),
             replication: Replication::read(&layers),
@@ -146,6 +153,7 @@ impl BrokerConfig {
             authorization: Authorization::read(&layers),
             limits: Limits::read(&layers),
             monitoring: Monitoring::read(&layers)?,
+            tier: Tier::read(&layers),
             topics: Topics::read(&layers),
             logs: Logs::read(&layers),
             replication: Replication::read(&layers),

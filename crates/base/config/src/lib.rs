@@ -29,8 +29,8 @@ mod value;
 
 pub use broker::{
     Authorization, BrokerConfig, ConsumerGroups, GroupNames, Groups, Limits, Logs, Monitoring, Network, Node,
-    OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Topics, TracesEndpoint,
-    TransactionTopic, Transactions, Voter,
+    OffsetsTopic, ReplicaSelector, Replication, Roles, ShareGroups, ShareTopic, StreamsGroups, Tier, Topics,
+    TracesEndpoint, TransactionTopic, Transactions, Voter,
 };
 pub use client_metrics::{
     ClientAttribute, ClientMetricsConfig, Fault, PUSH_INTERVAL_DEFAULT_MS, validate_client_metrics,
@@ -55,6 +55,7 @@ pub use shell::shell_word;
 pub use table_columns::{Declaration, Primitive};
 pub use throttled_replicas::ThrottledReplicas;
 pub use topic::{
-    CleanupPolicy, CompressionType, TimestampType, TopicConfig, validate_topic_config, validate_topic_configs,
+    CleanupPolicy, CompressionType, TimestampType, TopicConfig, TopicTier, validate_topic_config,
+    validate_topic_configs,
 };
 pub use value::{Value, parse as parse_value};

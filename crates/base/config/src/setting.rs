@@ -221,7 +221,7 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 410);
+        assert_eq!(settings(Scope::Broker).len(), 411);
         assert_eq!(settings(Scope::Topic).len(), 46);
     }
 

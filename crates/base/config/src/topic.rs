@@ -1,5 +1,9 @@
 //! The configuration of a topic: its settings and the broker's defaults.
 
+mod tier;
+
+pub use tier::TopicTier;
+
 use crate::BrokerConfig;
 use crate::keys::topic::*;
 use crate::keys::{Key, OfTopic, ValueType, effective};
@@ -64,6 +68,8 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     /// `yeoul.acks.flush`: whether records are flushed before they are acknowledged.
     pub acks_flush: bool,
+    /// The settings that apply while the topic is tiered.
+    pub tier: TopicTier,
 }
 
 /// How old records are removed.
@@ -125,6 +131,7 @@ impl TopicConfig {
             segment_jitter_ms: topic.get(SEGMENT_JITTER_MS),
             segment_ms: topic.get(SEGMENT_MS),
             acks_flush: topic.get(YEOUL_ACKS_FLUSH),
+            tier: TopicTier::read(&topic),
         }
     }
 }
@@ -146,14 +153,7 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &Overrides) -> R
             "conflict topic config setting min.compaction.lag.ms ({least}) > max.compaction.lag.ms ({most})"
         ));
     }
-    if topic.get(REMOTE_STORAGE_ENABLE) {
-        return Err(
-            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
-                    storage."
-                .to_owned(),
-        );
-    }
-    Ok(())
+    if topic.get(REMOTE_STORAGE_ENABLE) { tier::validate(&topic) } else { Ok(()) }
 }
 
 /// The default of a topic setting as text: the first of its broker settings that has a value, converted to the topic's unit, or the default
@@ -203,7 +203,8 @@ impl Resolver<'_> {
     fn cleanup_policy(&self) -> CleanupPolicy {
         let words = self.get(CLEANUP_POLICY);
         let has = |word: &str| words.iter().any(|known| known == word);
-        CleanupPolicy { delete: has("delete"), compact: has("compact") }
+        // The controller refuses this combination, but it cannot see the default in a broker's file.
+        CleanupPolicy { delete: has("delete"), compact: has("compact") && !self.get(REMOTE_STORAGE_ENABLE) }
     }
 
     fn compression_type(&self) -> CompressionType {

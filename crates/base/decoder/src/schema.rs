@@ -21,6 +21,7 @@ impl Table {
             [
                 parse(include_str!("../../../../schemas/metadata-records.txt")),
                 parse(include_str!("../../../../schemas/erasure.txt")),
+                parse(include_str!("../../../../schemas/tier.txt")),
             ]
             .concat()
         });

@@ -5,6 +5,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "If it runs, its own console names the cause, such as a hanging disk.",
         "실행 중이라면 그 브로커의 콘솔에서 디스크 멈춤 같은 원인을 확인할 수 있습니다.",
     ),
+    ("Tiered storage fails on broker {id}", "브로커 {id}에서 계층형 스토리지 오류가 발생했습니다"),
+    (
+        "Reads of tiered messages can fail. Messages stay on the local disks until their upload works.",
+        "계층형 스토리지의 메시지를 읽지 못할 수 있습니다. 업로드에 성공할 때까지 메시지는 로컬 디스크에 남습니다.",
+    ),
     ("No active controller answers", "응답하는 활성 컨트롤러가 없습니다"),
     (
         "No active controller answers, and {n} partitions do not work",

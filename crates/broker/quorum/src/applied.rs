@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kraft::OffsetAndEpoch;
-use metadata::{ApplyError, ERASURE_VERSION, Image, KRAFT_VERSION, Loader, check_readable};
+use metadata::{ApplyError, Image, KRAFT_VERSION, Loader, RECORD_FEATURES, check_readable};
 use protocol::messages::MetadataRecord;
 use protocol::records::{BatchError, BatchHeader, Batches, records};
 use protocol::{DecodeError, metadata_record};
@@ -62,8 +62,8 @@ pub(crate) struct Applied {
     pub(crate) epoch: i32,
     /// The timestamp of its batch in milliseconds, or -1.
     pub(crate) last_timestamp_ms: i64,
-    /// Whether a record has disabled erasures, and no snapshot has replaced their records yet.
-    pub(crate) has_dropped_erasures: bool,
+    /// Whether a record has disabled erasures or tiering, and no snapshot has replaced their records yet.
+    pub(crate) has_dropped_feature: bool,
 }
 
 impl Applied {
@@ -153,8 +153,8 @@ impl Applied {
         if !header.is_control() {
             for record in records(batch, INFLATED_BYTES_MAX)? {
                 let record = apply(&mut self.loader, &record?.value.ok_or(Unusable::NoValue)?)?;
-                self.has_dropped_erasures |= matches!(record, MetadataRecord::FeatureLevel(level)
-                    if level.name == ERASURE_VERSION && level.feature_level == 0);
+                self.has_dropped_feature |= matches!(record, MetadataRecord::FeatureLevel(level)
+                    if RECORD_FEATURES.contains(&&*level.name) && level.feature_level == 0);
             }
         }
         self.epoch = header.partition_leader_epoch;

@@ -69,7 +69,8 @@ fn may_use_reserve(record: &MetadataRecord) -> bool {
     use MetadataRecord::{
         AbortTransaction, BrokerRegistrationChange, ClearElr, Config, ErasureChange, FenceBroker, PartitionChange,
         RegisterBroker, RegisterController, RemoveAccessControlEntry, RemoveDelegationToken, RemoveErasure,
-        RemoveTopic, RemoveUserScramCredential, UnfenceBroker, UnregisterBroker, UnregisterController,
+        RemoveTopic, RemoveUserScramCredential, TierDeletion, TierPointer, TierTopic, UnfenceBroker, UnregisterBroker,
+        UnregisterController,
     };
     matches!(
         record,
@@ -89,6 +90,9 @@ fn may_use_reserve(record: &MetadataRecord) -> bool {
             | RemoveDelegationToken(_)
             | ErasureChange(_)
             | RemoveErasure(_)
+            | TierTopic(_)
+            | TierPointer(_)
+            | TierDeletion(_)
             | AbortTransaction(_)
     )
 }

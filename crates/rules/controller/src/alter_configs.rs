@@ -20,7 +20,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Listener};
 
-use crate::{Context, Decision, RECORDS_MAX, Refusal};
+use crate::{Context, Decision, RECORDS_MAX, Refusal, tiers};
 use change::RequestedResource;
 
 /// The result for each resource, in the order of the request.
@@ -107,7 +107,7 @@ pub fn is_sasl_setting(key: &str) -> bool {
 
 /// Decides an incremental change of settings. Each resource has its own result: if it is rejected, none of its settings change.
 pub fn incremental_alter_configs(
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     request: &IncrementalAlterConfigsRequest,
     listener: Listener,
 ) -> Decision<IncrementalAlterConfigsResponse> {
@@ -124,13 +124,13 @@ pub fn incremental_alter_configs(
         }
     };
     let responses = requested.iter().zip(outcomes).map(answer).collect();
-    let records = if request.validate_only { Vec::new() } else { records };
+    let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
     Decision { records, reply: IncrementalAlterConfigsResponse { responses, ..Default::default() } }
 }
 
 /// Decides a request of the older API, which replaces all settings of a resource.
 pub fn alter_configs(
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     request: &AlterConfigsRequest,
     listener: Listener,
 ) -> Decision<AlterConfigsResponse> {
@@ -147,7 +147,7 @@ pub fn alter_configs(
         }
     };
     let responses = requested.iter().zip(outcomes).map(answer).collect();
-    let records = if request.validate_only { Vec::new() } else { records };
+    let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
     Decision { records, reply: AlterConfigsResponse { responses, ..Default::default() } }
 }
 
@@ -219,8 +219,8 @@ fn precheck(
 /// Returns the records for one resource.
 fn of_resource(context: &Context<'_>, requested: &RequestedResource<'_>) -> Result<Vec<MetadataRecord>, Refusal> {
     let records = change::records(&context.image.configs, requested)?;
-    validate::check(context, &requested.resource, &records)?;
-    Ok(records.into_iter().map(Into::into).collect())
+    let tier = validate::check(context, &requested.resource, &records)?;
+    Ok(records.into_iter().map(Into::into).chain(tier).collect())
 }
 
 /// Checks the type of a resource as the controller does.

@@ -1,6 +1,6 @@
 //! Registration of controllers (KIP-919).
 
-use metadata::{ERASURE_VERSION, Image};
+use metadata::{Image, RECORD_FEATURES};
 use protocol::messages::controller_registration_request::{Feature, Listener};
 use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use protocol::messages::{
@@ -86,8 +86,9 @@ fn check(image: &Image, request: &ControllerRegistrationRequest) -> Result<(), R
     if image.cluster.witness().is_some() && request.features.iter().all(|it| it.name != metadata::WITNESS_VERSION) {
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, crate::witness::ONLY_YEOUL));
     }
-    if image.features.level(ERASURE_VERSION) > 0 && request.features.iter().all(|it| it.name != ERASURE_VERSION) {
-        let message = format!("This node does not support {ERASURE_VERSION}. Run Yeoul on it, or disable the feature.");
+    let lacks = |name: &&str| image.features.level(name) > 0 && request.features.iter().all(|it| it.name != *name);
+    if let Some(feature) = RECORD_FEATURES.into_iter().find(lacks) {
+        let message = format!("This node does not support {feature}. Run Yeoul on it, or disable the feature.");
         return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
     }
     request.listeners.iter().try_for_each(|listener| check_security_protocol(listener.security_protocol))

@@ -18,6 +18,11 @@ pub(crate) fn state_in(topic: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether the brokers themselves read this topic.
+pub(crate) fn is_internal(topic: &str) -> bool {
+    state_in(topic).is_some() || ["__cluster_metadata", "__remote_log_metadata"].contains(&topic)
+}
+
 /// Rejects new partitions for a coordinator's topic.
 pub(crate) fn check_growth(topic: &str) -> Result<(), Refusal> {
     let Some(state) = state_in(topic) else { return Ok(()) };

@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::{check_collision, duplicate_names, validate_topic_name};
-use crate::{Context, Decision, RECORDS_MAX, Refusal, witness_defaults};
+use crate::{Context, Decision, RECORDS_MAX, Refusal, tiers, witness_defaults};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of new partitions in one request.
@@ -24,7 +24,7 @@ pub(crate) const PARTITIONS_MAX: usize = 10_000;
 pub fn create_topics(context: &mut Context<'_>, request: &CreateTopicsRequest) -> Decision<CreateTopicsResponse> {
     match decide(context, request) {
         Ok((records, topics)) => {
-            let records = if request.validate_only { Vec::new() } else { records };
+            let records = if request.validate_only { Vec::new() } else { tiers::with_feature(context, records) };
             Decision { records, reply: CreateTopicsResponse { topics, ..Default::default() } }
         }
         Err(refusal) => {
@@ -88,6 +88,7 @@ fn create_topic(
     }
     check_collision(&topic.name, topics)?;
     let overrides = overrides(context, topic)?;
+    let switch = tiers::switch(context, &topic.name, &overrides)?;
     let mut partitions = partitions(context, topic)?;
     set_initial_elrs(context.image, &mut partitions, initial_min_insync_replicas(context, &overrides));
     let topic_id = context.random_uuid();
@@ -96,6 +97,7 @@ fn create_topic(
     records.extend(overrides.into_iter().map(|(name, value)| config_record(&topic.name, name, value)));
     let numbered = (0..).zip(&partitions);
     records.extend(numbered.map(|(number, partition)| partition.to_record(topic_id, number).into()));
+    records.extend(switch.map(|is_tiered| tiers::switch_record(context.image, topic_id, is_tiered)));
     Ok(result)
 }
 
@@ -173,7 +175,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &CreatableTopic) -> Result<
     Ok(partitions.into_values().collect())
 }
 
-fn config_record(topic: &str, name: String, value: String) -> MetadataRecord {
+pub(crate) fn config_record(topic: &str, name: String, value: String) -> MetadataRecord {
     let (resource_type, resource_name) = (ResourceType::TOPIC.0, topic.to_owned());
     ConfigRecord { resource_type, resource_name, name, value: Some(value) }.into()
 }

@@ -73,6 +73,27 @@ fn accept(
     Ok(Decision { records: records.chain(new_epochs(topic, &request.entries)).collect(), reply })
 }
 
+/// Returns the records that add an erasure of a lost cluster to its restored topic. The new nodes confirm it again.
+pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<MetadataRecord>, Refusal> {
+    let ErasureRecord { erasure_id, topic_id, topic_name, reason, entries, has_all_groups, .. } = old.clone();
+    let request = EraseRecordsRequest {
+        erasure_id,
+        topic_id,
+        topic_name,
+        reason,
+        entries,
+        has_all_groups,
+        passed_groups: old.passed_groups.clone(),
+        dead_letter_topics: old.dead_letter_topics.clone(),
+        validate_only: false,
+    };
+    let restored = context.image.tiers.id().map(crate::restored_generation);
+    if context.image.erasures.get(erasure_id).is_none() && context.image.tiers.generation(topic_id) != restored {
+        return invalid("Only a restored topic can import an erasure.");
+    }
+    accept(context, &request, &old.principal, old.time_ms).map(|decision| decision.records)
+}
+
 /// Ends the current leader epoch of each key's partition. Otherwise an offset beyond the log's end would match later records of the key.
 ///
 /// Without a leading broker, the partition accepts no records before its next epoch.
@@ -199,9 +220,7 @@ fn check_form(request: &EraseRecordsRequest) -> Result<(), Refusal> {
 /// The permissions depend on the name, and the offsets on the id. So both must match.
 fn find_topic<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, Refusal> {
     let name = cut(&request.topic_name);
-    if coordinator_topics::state_in(&name).is_some()
-        || ["__cluster_metadata", "__remote_log_metadata"].contains(&&*name)
-    {
+    if coordinator_topics::is_internal(&name) {
         let message = format!("Topic {name} is internal. The brokers need its records, so they cannot be erased.");
         return Err(Refusal::new(ErrorCode::InvalidTopicException, message));
     }
@@ -229,23 +248,9 @@ fn check_entry(topic: &Topic, entry: &ErasureEntry) -> Result<(), Refusal> {
     Err(Refusal::new(error, message))
 }
 
-/// A registration outlives its process, so a node that is down does not prevent an erasure.
 fn check_nodes(image: &Image, config: &BrokerConfig) -> Result<(), Refusal> {
-    let node = &config.node;
-    let mut unregistered = node.voters.iter().filter(|it| it.id != node.id && image.cluster.broker(it.id).is_none());
-    let message = match (image.cluster.nodes_without(ERASURE_VERSION).next(), unregistered.next()) {
-        (Some(id), _) => format!(
-            "Node {id} runs Apache Kafka or an older Yeoul, which cannot erase records. Start it with this version of Yeoul. \
-             If it is gone for good, unregister it: see `yeoul cluster --help`."
-        ),
-        (None, Some(voter)) if !image.features.metadata_version().has_controller_registrations() => format!(
-            "Controller {} may run Apache Kafka: controllers register only with metadata.version 3.7 or later. \
-             Run `yeoul features --bootstrap-server BROKER upgrade --release-version 3.7`.",
-            voter.id
-        ),
-        _ => return Ok(()),
-    };
-    Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
+    let obstacle = crate::update_features::obstacle_to_raising(image, config, ERASURE_VERSION, "erase records");
+    obstacle.map_or(Ok(()), |message| Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
 }
 
 fn check_room(image: &Image, new_entries: usize) -> Result<(), Refusal> {
@@ -303,7 +308,45 @@ fn first_places(image: &Image, record: &ErasureRecord) -> Vec<ErasurePlace> {
     awaited
         .map(|id| place(id, ErasurePlace::PENDING))
         .chain(gone.map(|id| place(id, ErasurePlace::NOT_CHECKED)))
+        .chain(has_folder(image, record.topic_id).then(|| tier_place(record)))
         .collect()
+}
+
+/// A later folder cannot get the records, because each broker that learns of it already knows the erasure.
+fn has_folder(image: &Image, topic_id: Uuid) -> bool {
+    image.tiers.generation(topic_id).is_some() || image.tiers.deletions().any(|it| it.topic_id == topic_id)
+}
+
+fn tier_place(record: &ErasureRecord) -> ErasurePlace {
+    let pending_partitions = Vec::from_iter(BTreeSet::from_iter(record.entries.iter().map(|entry| entry.partition)));
+    ErasurePlace { node_id: ErasurePlace::TIER, state: ErasurePlace::PENDING, pending_partitions, ..Default::default() }
+}
+
+/// Returns the partitions whose leaders must still erase in the tier. If there is none, the caretaker of the store must confirm.
+///
+/// `None` if the erasure does not wait for the tier, or while a broker can still upload the records.
+pub fn partitions_to_rewrite<'a>(image: &Image, erasure: &'a Erasure) -> Option<&'a [i32]> {
+    let tier = erasure.places.get(&ErasurePlace::TIER).filter(|place| place.is_pending())?;
+    let can_upload = erasure.places.range(0..).any(|(_, place)| place.is_pending() && !place.is_witness);
+    let is_tiered = image.tiers.generation(erasure.request.topic_id).is_some();
+    (!can_upload).then_some(if is_tiered { &tier.pending_partitions } else { &[] })
+}
+
+/// Returns the tier's place after a report, if it changes. A folder stays clean, so the report of a former leader counts too.
+fn tier_after(
+    image: &Image,
+    erasure: &Erasure,
+    request: &ConfirmErasureRequest,
+    reported: &ErasurePlace,
+) -> Option<ErasurePlace> {
+    let (known, open) = (erasure.places.get(&ErasurePlace::TIER)?, partitions_to_rewrite(image, erasure)?);
+    if request.tier_partitions.is_empty() && !reported.is_pending() {
+        return open.is_empty().then(|| ErasurePlace { keeps_versions: request.keeps_versions, ..reported.clone() });
+    }
+    let rewritten = BTreeSet::from_iter(&request.tier_partitions);
+    let pending_partitions = open.iter().copied().filter(|number| !rewritten.contains(number)).collect();
+    Some(ErasurePlace { pending_partitions, obstacle: reported.obstacle.clone(), ..known.clone() })
+        .filter(|it| it != known)
 }
 
 /// Returns the brokers to which the affected partitions are assigned.
@@ -345,6 +388,7 @@ pub fn confirm_erasure(
     let changes = erasures.filter_map(|erasure| {
         let place = match place.node_id {
             ErasurePlace::TABLE => table_after(image, erasure, place.clone(), &request.location)?,
+            ErasurePlace::TIER => tier_after(image, erasure, request, &place)?,
             _ => is_news(erasure, &place).then(|| place.clone())?,
         };
         let completed_ms = erasure.completed_ms.filter(|_| !place.is_pending());
@@ -397,7 +441,7 @@ fn check_confirmation(image: &Image, request: &ConfirmErasureRequest) -> Result<
             ErrorCode::ResourceNotFound,
             format!("Erasure {id} does not exist. See `yeoul erase --list`."),
         )),
-        (ErasurePlace::TABLE, ..) => Ok(()),
+        (ErasurePlace::TABLE, ..) | (ErasurePlace::TIER, false, _) => Ok(()),
         (_, true, _) => invalid("Only the table can be skipped."),
         (node_id, false, _) => check_epoch(image, node_id, request.broker_epoch).map(drop),
     }
@@ -485,6 +529,10 @@ pub fn describe_erasure(
     let known = &*erasure.request;
     let explained = |place: &ErasurePlace| match (place.state, place.node_id) {
         (ErasurePlace::PENDING, ErasurePlace::TABLE) => explain_table(image, known, place.clone(), shows_paths),
+        (ErasurePlace::PENDING, ErasurePlace::TIER) => {
+            let obstacle = tier_obstacle(image, erasure, place);
+            ErasurePlace { obstacle, pending_partitions: Vec::new(), ..place.clone() }
+        }
         _ => ErasurePlace { obstacle: obstacle(image, place), ..place.clone() },
     };
     let request = ErasureRecord {
@@ -528,6 +576,19 @@ fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace,
         );
     }
     place
+}
+
+fn tier_obstacle(image: &Image, erasure: &Erasure, place: &ErasurePlace) -> String {
+    match partitions_to_rewrite(image, erasure) {
+        None => "The brokers must confirm first, because they can still upload the records.".to_owned(),
+        Some(_) if image.cluster.tier_caretaker().is_none() => {
+            "No running broker has a store. Start one with remote.log.storage.system.enable=true and rsm.config.url."
+                .to_owned()
+        }
+        Some(_) if !place.obstacle.is_empty() => place.obstacle.clone(),
+        Some([]) => "The last check of the store has not finished yet.".to_owned(),
+        Some([first, ..]) => format!("The leader of partition {first} has not rewritten its objects yet."),
+    }
 }
 
 fn obstacle(image: &Image, place: &ErasurePlace) -> String {

@@ -16,7 +16,7 @@
 //! | [`ActiveController::broker_died`] | at the start, for a quorum leader that died and for this node's previous process |
 //! | [`ActiveController::tick`] | at [`ActiveController::next_tick_ms`], which each input can change |
 //! | [`settle_erasures`] | after each change and periodically, while the image has erasures |
-//! | [`alter_partition()`], [`assign_replicas_to_dirs`], [`allocate_producer_ids`] | these requests of brokers |
+//! | [`alter_partition()`], [`assign_replicas_to_dirs`], [`allocate_producer_ids`], [`commit_tier`] | these requests of brokers |
 //! | [`controller_registration`], [`unregister_broker`], [`elect_leaders`], [`create_topics()`] and so on | the request of that name |
 //!
 //! The shell must guarantee:
@@ -75,9 +75,11 @@ mod partition_change;
 mod placement;
 mod producer_ids;
 mod reassignments;
+mod restore;
 mod scram_credentials;
 mod sessions;
 mod takeover;
+mod tiers;
 mod topic_name;
 mod update_features;
 mod witness;
@@ -104,15 +106,19 @@ pub use directories::{
 };
 pub use disk_health::DiskHealth;
 pub use elections::{elect_leaders, empty_leader};
-pub use erasures::{confirm_erasure, describe_erasure, erase_records, register_table, settle_erasures};
+pub use erasures::{
+    confirm_erasure, describe_erasure, erase_records, partitions_to_rewrite, register_table, settle_erasures,
+};
 pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
+pub use restore::{RESTORED_PRODUCER_ID_STEP, restore_tier, restored_generation, without_shared_defaults};
 pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};
 pub use sessions::HeartbeatConnection;
 pub use takeover::end_takeover;
+pub use tiers::{commit_tier, due_tier_deletions};
 pub use topic_name::validate_topic_name;
 pub use update_features::{raises_kraft_version, update_features};
 pub use witness::check_witness;

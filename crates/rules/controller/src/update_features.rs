@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use config::BrokerConfig;
 use config::keys::broker::MIN_INSYNC_REPLICAS;
 use metadata::{
-    ConfigResource, ELIGIBLE_LEADER_REPLICAS, ERASURE_VERSION, KRAFT_VERSION, METADATA_VERSION, MetadataVersion,
-    readable_features,
+    ConfigResource, ELIGIBLE_LEADER_REPLICAS, Image, KRAFT_VERSION, METADATA_VERSION, MetadataVersion, RECORD_FEATURES,
+    TIER_VERSION, readable_features,
 };
 use protocol::ErrorCode;
 use protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -14,7 +15,7 @@ use protocol::messages::{
 };
 
 use crate::bootstrap::min_insync_replicas_of_the_file;
-use crate::{Context, Decision, Refusal, erasures};
+use crate::{Context, Decision, Refusal, erasures, tiers};
 
 /// From this version on, the response does not contain the features.
 const WITHOUT_RESULTS_SINCE: i16 = 2;
@@ -126,8 +127,8 @@ fn decide(
     if update.level < 0 {
         return Err(update.refused("A feature version cannot be less than 0."));
     }
-    if update.feature == ERASURE_VERSION {
-        return lower_erasure_version(context, update, current, upgrade_type);
+    if RECORD_FEATURES.contains(&update.feature) {
+        return lower_own_feature(context, update, current, upgrade_type);
     }
     if update.feature.starts_with("yeoul.") {
         return Err(update.refused("Only the controller changes this feature."));
@@ -158,17 +159,48 @@ fn decide(
     Ok(Some(update.to_record()))
 }
 
-fn lower_erasure_version(
+/// Returns why the controller cannot raise one of Yeoul's features. `ability` says what other nodes cannot do.
+///
+/// A registration outlives its process, so a node that is down is no obstacle.
+pub(crate) fn obstacle_to_raising(
+    image: &Image,
+    config: &BrokerConfig,
+    feature: &str,
+    ability: &str,
+) -> Option<String> {
+    let node = &config.node;
+    let mut unregistered = node.voters.iter().filter(|it| it.id != node.id && image.cluster.broker(it.id).is_none());
+    let message = match (image.cluster.nodes_without(feature).next(), unregistered.next()) {
+        (Some(id), _) => format!(
+            "Node {id} runs Apache Kafka or an older Yeoul, which cannot {ability}. Start it with this version of Yeoul. \
+             If it is gone for good, unregister it: see `yeoul cluster --help`."
+        ),
+        (None, Some(voter)) if !image.features.metadata_version().has_controller_registrations() => format!(
+            "Controller {} may run Apache Kafka: controllers register only with metadata.version 3.7 or later. \
+             Run `yeoul features --bootstrap-server BROKER upgrade --release-version 3.7`.",
+            voter.id
+        ),
+        _ => return None,
+    };
+    Some(message)
+}
+
+fn lower_own_feature(
     context: &Context<'_>,
     update: &Update<'_>,
     current: i16,
     upgrade_type: UpgradeType,
 ) -> Result<Option<MetadataRecord>, Refusal> {
+    let is_unsafe = upgrade_type == UpgradeType::UnsafeDowngrade;
+    let (first_use, obstacle) = match update.feature {
+        TIER_VERSION => ("tiered topic", tiers::obstacle_to_lowering(context.image, is_unsafe)),
+        _ => ("erasure", erasures::obstacle_to_lowering(context.image, is_unsafe)),
+    };
     let obstacle = match upgrade_type {
         _ if update.level == current => return Ok(None),
-        _ if update.level > current => Some("The first erasure raises this feature.".to_owned()),
+        _ if update.level > current => Some(format!("The first {first_use} raises this feature.")),
         UpgradeType::Upgrade => Some("An upgrade cannot lower it. Use `disable`.".to_owned()),
-        _ => erasures::obstacle_to_lowering(context.image, upgrade_type == UpgradeType::UnsafeDowngrade),
+        _ => obstacle,
     };
     obstacle.map_or_else(|| Ok(Some(update.to_record())), |why| Err(update.refused(&why)))
 }

@@ -42,6 +42,8 @@ pub struct Condition {
     pub leads_on_full_disk: bool,
     /// The faults of its own replicas, and of the replicas that it leads or has replaced as the leader.
     pub faults: Vec<ReplicaFault>,
+    /// A recent error of tiered storage, in English.
+    pub tier_error: Option<String>,
 }
 
 /// A fault of a single replica.

@@ -249,6 +249,13 @@ pub enum Problem {
     },
     /// One of two machines has taken over, so each `min.insync.replicas` counts as 1.
     TakenOver,
+    /// A broker has failed to use tiered storage during the last minutes.
+    TierFails {
+        /// The id of the broker.
+        broker: i32,
+        /// The error, in English.
+        error: String,
+    },
     /// Clients exhausted a budget of a broker during the last 5 minutes.
     BudgetExhausted {
         /// The id of the broker.
@@ -286,6 +293,7 @@ impl Problem {
             | Problem::ControllerBlank { .. }
             | Problem::ControllerObserves { .. }
             | Problem::BudgetExhausted { .. }
+            | Problem::TierFails { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
             | Problem::LosesMessages { is_abandoned: true, .. }
@@ -332,7 +340,7 @@ impl Problem {
             | Problem::ControllerDown { .. }
             | Problem::ControllerBlank { .. }
             | Problem::ControllerObserves { .. } => (6, 0),
-            Problem::FaultyReplicas { .. } => (7, 0),
+            Problem::FaultyReplicas { .. } | Problem::TierFails { .. } => (7, 0),
             Problem::BudgetExhausted { .. } => (8, 0),
             Problem::SharedGroup { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
@@ -361,6 +369,8 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     for broker in &sample.brokers {
         problems.extend(broker.condition.has_hanging_disk.then_some(Problem::DiskHangs { broker: broker.id }));
         problems.extend(budget_exhausted(broker));
+        problems
+            .extend(broker.condition.tier_error.clone().map(|error| Problem::TierFails { broker: broker.id, error }));
         problems.extend(broker.disks.iter().filter_map(|disk| of_disk(disk, broker).or_else(|| nearly_full(disk))));
     }
     problems.extend(sample.groups.iter().filter_map(|group| of_group(group, sample.at_ms)));

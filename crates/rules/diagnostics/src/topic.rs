@@ -118,12 +118,25 @@ pub struct LogExtent {
     pub first_offset: i64,
     /// The high watermark.
     pub next_offset: i64,
-    /// The size of a single replica.
+    /// The size of a single replica, including the records that are only in tiered storage.
     pub size_bytes: u64,
+    /// `None` unless the topic is tiered.
+    pub tier: Option<TierExtent>,
     /// The time of the last append; `None` if the log is empty or the time is unknown.
     pub last_append_ms: Option<i64>,
     /// The timestamp of the oldest batch in memory; `None` if there is no such batch.
     pub in_memory_since_ms: Option<i64>,
+}
+
+/// The two parts of a tiered log. A record can be in both.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct TierExtent {
+    /// The size on the leader's disk.
+    pub local_bytes: u64,
+    /// The size in the store.
+    pub tiered_bytes: u64,
+    /// The time since which the oldest segment waits for its upload; `None` if no segment waits.
+    pub waiting_since_ms: Option<i64>,
 }
 
 impl LogExtent {
@@ -255,6 +268,18 @@ pub(crate) struct TrafficHistory {
 }
 
 impl Topic {
+    /// Returns the sums over the partitions, and the longest wait. `None` unless each leader reports a tiered log.
+    pub fn tier(&self) -> Option<TierExtent> {
+        self.partitions.iter().try_fold(TierExtent::default(), |sum, partition| {
+            let tier = partition.log?.tier?;
+            Some(TierExtent {
+                local_bytes: sum.local_bytes.saturating_add(tier.local_bytes),
+                tiered_bytes: sum.tiered_bytes.saturating_add(tier.tiered_bytes),
+                waiting_since_ms: sum.waiting_since_ms.into_iter().chain(tier.waiting_since_ms).min(),
+            })
+        })
+    }
+
     /// Returns a partition by its number.
     pub fn partition(&self, number: i32) -> Option<&Partition> {
         numbered(&self.partitions, number, |partition| partition.partition)

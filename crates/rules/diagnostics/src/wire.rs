@@ -11,11 +11,11 @@ use crate::{
     Client, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Fault, FetchDelay, GroupReading, GroupType,
     HeldPartition, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position,
     Process, Quota, Reading, Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset,
-    Sharing, SharingKind, Shortage, Side, Skip, TopicReading, WitnessDisk,
+    Sharing, SharingKind, Shortage, Side, Skip, TierExtent, TopicReading, WitnessDisk,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 7;
+const VERSION: u8 = 8;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -275,7 +275,7 @@ macro_rules! structures {
 structures! {
     Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition, witness }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, leads_on_full_disk, faults }
+    Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, leads_on_full_disk, faults, tier_error }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }
@@ -283,7 +283,8 @@ structures! {
     TopicReading { id, retention, logs }
     Retention { ms, bytes, compacted }
     LogReading { partition, extent, memory_offset, counters }
-    LogExtent { first_offset, next_offset, size_bytes, last_append_ms, in_memory_since_ms }
+    LogExtent { first_offset, next_offset, size_bytes, tier, last_append_ms, in_memory_since_ms }
+    TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
     GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }
     Obstacles { setbacks, rebalance, held, skips, is_streams, orders_keys }

@@ -63,6 +63,16 @@ impl Cluster {
         brokers.map(|it| it.broker_id).chain(controllers.map(|it| it.controller_id))
     }
 
+    /// Whether a broker has registered with a store for tiered topics.
+    pub fn has_tier_store(&self, id: i32) -> bool {
+        self.brokers.get(&id).is_some_and(|broker| broker.features.iter().any(|it| it.name == crate::TIER_STORE))
+    }
+
+    /// Returns the broker that does the work in the store that belongs to no partition. A controller may have no store.
+    pub fn tier_caretaker(&self) -> Option<i32> {
+        self.brokers.keys().copied().filter(|id| self.is_active(*id) && self.has_tier_store(*id)).min()
+    }
+
     /// Whether a broker may lead partitions and be in sync: it is registered, not fenced, and not shutting down.
     pub fn is_active(&self, id: i32) -> bool {
         self.brokers.get(&id).is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown)

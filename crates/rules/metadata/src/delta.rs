@@ -32,6 +32,8 @@ pub struct Delta {
     pub quotas_changed: bool,
     /// Whether erasures were added or removed, or their progress has changed.
     pub erasures_changed: bool,
+    /// Partitions with a new tier pointer, and all partitions of topics whose tiering was switched on or off.
+    pub tiers_changed: BTreeMap<Uuid, BTreeSet<i32>>,
 }
 
 impl Delta {
@@ -47,6 +49,9 @@ impl Delta {
         for (topic_id, partitions) in later.changed_partitions {
             self.changed_partitions.entry(topic_id).or_default().extend(partitions);
         }
+        for (topic_id, partitions) in later.tiers_changed {
+            self.tiers_changed.entry(topic_id).or_default().extend(partitions);
+        }
         self.changed_configs.extend(later.changed_configs);
         self.changed_brokers.extend(later.changed_brokers);
         self.features_changed |= later.features_changed;
@@ -59,6 +64,7 @@ impl Delta {
 
     pub(crate) fn topic_deleted(&mut self, topic: Arc<Topic>) {
         self.changed_partitions.remove(&topic.id);
+        self.tiers_changed.remove(&topic.id);
         self.changed_configs.remove(&ConfigResource::topic(&*topic.name));
         // A topic that was created and deleted in between is in neither image.
         if !self.created_topics.remove(&topic.id) {

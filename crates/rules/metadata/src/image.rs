@@ -4,7 +4,7 @@ use protocol::messages::{MetadataRecord, ProducerIdsRecord, RemoveTopicRecord};
 
 use crate::{
     ApplyError, ClientQuotas, Cluster, ConfigResource, Configs, Delta, ERASURE_VERSION, Erasures, Features, Security,
-    Topics, check_readable,
+    TIER_VERSION, Tiers, Topics, check_readable,
 };
 
 /// The allocated producer ids (KIP-730).
@@ -37,6 +37,8 @@ pub struct Image {
     pub security: Security,
     /// Erasures of single records.
     pub erasures: Erasures,
+    /// Tiered storage.
+    pub tiers: Tiers,
 }
 
 impl Image {
@@ -68,6 +70,9 @@ impl Image {
                 check_readable(&record.name, record.feature_level)?;
                 self.features.apply(record);
                 delta.features_changed = true;
+                if record.name == TIER_VERSION && record.feature_level == 0 {
+                    self.tiers = Tiers::default();
+                }
                 if record.name == ERASURE_VERSION && record.feature_level == 0 {
                     delta.erasures_changed |= !std::mem::take(&mut self.erasures).is_empty();
                 }
@@ -87,6 +92,9 @@ impl Image {
                 self.erasures.apply(record)?;
                 delta.erasures_changed = true;
                 Ok(())
+            }
+            R::TierId(_) | R::TierTopic(_) | R::TierPointer(_) | R::TierDeletion(_) => {
+                self.tiers.apply(record, &self.topics, delta)
             }
             R::NoOp(_)
             | R::ZkMigrationState(_)
@@ -125,6 +133,7 @@ impl Image {
     fn remove_topic(&mut self, record: &RemoveTopicRecord, delta: &mut Delta) -> Result<(), ApplyError> {
         let topic = self.topics.remove(record.topic_id)?;
         self.configs.forget(&ConfigResource::topic(&*topic.name));
+        self.tiers.remove_topic(topic.id);
         delta.topic_deleted(topic);
         Ok(())
     }

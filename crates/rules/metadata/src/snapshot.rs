@@ -23,6 +23,11 @@ impl Image {
             last.push(ProducerIdsRecord { broker_id, broker_epoch, next_producer_id }.into());
         }
         self.security.write(&mut last);
-        first.into_iter().chain(self.topics.records()).chain(last).chain(self.erasures.records())
+        first
+            .into_iter()
+            .chain(self.topics.records())
+            .chain(last)
+            .chain(self.tiers.records())
+            .chain(self.erasures.records())
     }
 }

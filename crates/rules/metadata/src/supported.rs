@@ -59,6 +59,12 @@ pub const WITNESS_VERSION: &str = "yeoul.witness.version";
 pub const TAKEOVER_VERSION: &str = "yeoul.takeover.version";
 /// Level 1 from the first erasure until an operator lowers it.
 pub const ERASURE_VERSION: &str = "yeoul.erasure.version";
+/// Level 1 from the first tiered topic until an operator lowers it.
+pub const TIER_VERSION: &str = "yeoul.tier.version";
+/// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
+pub const TIER_STORE: &str = "yeoul.tier.store";
+/// The features with metadata records that Apache Kafka cannot read.
+pub const RECORD_FEATURES: [&str; 2] = [ERASURE_VERSION, TIER_VERSION];
 
 /// Adds Yeoul's own features to [`readable_features`]. Only the controller raises their levels. A witness needs level 1 of its feature,
 /// and the controller recognizes it by that.
@@ -67,6 +73,7 @@ pub fn registered_features(is_witness: bool) -> impl Iterator<Item = (&'static s
         (WITNESS_VERSION, is_witness.into(), 1),
         (TAKEOVER_VERSION, 0, 1),
         (ERASURE_VERSION, 0, 1),
+        (TIER_VERSION, 0, 1),
     ])
 }
 

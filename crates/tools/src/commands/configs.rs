@@ -24,6 +24,7 @@ use crate::java::order::{DEFAULT_CAPACITY, name_hash, sort_as_java_map};
 use crate::terminal::failure::Failure;
 use crate::terminal::hints;
 use crate::terminal::table::Output;
+use crate::terminal::tier_notice;
 
 /// Runs the command. Like Kafka's tool, it prints errors of the cluster with the arguments.
 pub fn run(args: &ConfigsArgs) -> Result<(), Failure> {
@@ -56,8 +57,10 @@ async fn act(args: &ConfigsArgs, action: &Action, out: &mut impl Write) -> Resul
                 check_loggers(&mut cluster, &resource, changes).await?;
             }
             let values = changes.iter().filter_map(|(name, value)| Some((name.as_str(), value.as_deref()?)));
+            let is_first_tiered = tier_notice::is_first(&mut cluster, values.clone()).await;
             let altered = cluster.alter_configs(&resource, changes).await;
             altered.map_err(|error| hints::with_config_hints(error, scope(*kind), values))?;
+            tier_notice::print(&mut cluster, is_first_tiered).await;
             Ok(writeln!(out, "{}", describe::completed(*kind, name))?)
         }
     }

@@ -25,6 +25,7 @@ use crate::terminal::failure::Failure;
 use crate::terminal::hints;
 use crate::terminal::progress::waiting;
 use crate::terminal::table::{Output, Table};
+use crate::terminal::tier_notice;
 use crate::topic_filter::TopicFilter;
 
 /// The source of a config with its default value.
@@ -70,7 +71,10 @@ async fn create(
         return Err(Failure::failed("The given topic name '' cannot be represented in a request."));
     }
     let topic = NewTopic { name, partitions, replication_factor, assignment, configs };
+    let configs = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let is_first_tiered = tier_notice::is_first(cluster, configs.clone()).await;
     let created = cluster.create_topic(&topic).await;
+    tier_notice::print(cluster, is_first_tiered && created.is_ok()).await;
     // Kafka's tool validates the configs first. If they are invalid, it prints no warning about the name.
     let has_invalid_config = created.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidConfig));
     if topic.name.contains(['.', '_']) && !has_invalid_config {
@@ -79,10 +83,7 @@ async fn create(
     match created {
         Ok(()) => Ok(writeln!(out, "Created topic {}.", topic.name)?),
         Err(error) if if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) => Ok(()),
-        Err(error) => {
-            let configs = topic.configs.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            Err(hints::with_config_hints(error, config::Scope::Topic, configs))
-        }
+        Err(error) => Err(hints::with_config_hints(error, config::Scope::Topic, configs)),
     }
 }
 

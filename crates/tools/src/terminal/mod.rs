@@ -7,6 +7,7 @@ pub mod interrupt;
 pub mod json_log;
 pub mod progress;
 pub mod table;
+pub(crate) mod tier_notice;
 pub mod units;
 
 pub(crate) mod suggested_values;

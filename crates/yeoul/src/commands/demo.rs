@@ -125,6 +125,7 @@ async fn start(args: &DemoArgs, data: &Path, host: Host, loggers: Loggers) -> Re
     let console_port = args.port.checked_add(CONSOLE_PORT_DISTANCE).filter(is_free).unwrap_or(0);
     let mut properties = args.settings();
     properties.set("log.dirs", data.display().to_string());
+    super::server::default_tier::add(&mut properties);
     properties.set("yeoul.http.listener", format!("127.0.0.1:{console_port}"));
     let (config, _) = read_config(&properties).map_err(Failure::Failed)?;
     format_standalone(&host, &config, None).map_err(Failure::Failed)?;

@@ -2,6 +2,7 @@
 
 mod arenas;
 mod background;
+pub mod default_tier;
 mod environment;
 mod exposure;
 mod java;
@@ -206,6 +207,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     });
     // A thread that is blocked on a disk must not delay the exit.
     runtime.shutdown_timeout(RUNTIME_STOP_MAX);
+    if served.is_ok() {
+        default_tier::remove_if_empty(&log_dirs);
+    }
     served
 }
 
@@ -368,6 +372,9 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
             add_defaults(&mut properties, &environment::defaults(args.port));
         }
         add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
+        if !is_in_cluster(&properties) {
+            default_tier::add(&mut properties);
+        }
     }
     Ok(properties)
 }
@@ -398,17 +405,20 @@ const DISPLACING_DEFAULTS: [(&str, &str); 4] = [
     (NODE_ID.name, BROKER_ID.name),
 ];
 
+fn is_in_cluster(properties: &Properties) -> bool {
+    let is_list = |key| properties.text(key).map(|value| value.contains(','));
+    is_list(PROCESS_ROLES) == Some(false)
+        || [CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS].map(is_list).contains(&Some(true))
+}
+
 /// Adds the settings of a node without a properties file. A node of a cluster keeps Kafka's defaults for the quorum and for replication.
 fn add_defaults(properties: &mut Properties, defaults: &Properties) {
-    let is_list = |key| properties.text(key).map(|value| value.contains(','));
-    let is_in_cluster = is_list(PROCESS_ROLES) == Some(false)
-        || [CONTROLLER_QUORUM_VOTERS, CONTROLLER_QUORUM_BOOTSTRAP_SERVERS].map(is_list).contains(&Some(true));
     let given = properties.clone();
     for (key, value) in defaults.iter() {
         let needs_single_node = [".voters", ".replication.factor", ".min.isr"].iter().any(|end| key.ends_with(end));
         let displaces =
             DISPLACING_DEFAULTS.iter().any(|(default, other)| *default == key && given.get(other).is_some());
-        if given.get(key).is_none() && !displaces && !(is_in_cluster && needs_single_node) {
+        if given.get(key).is_none() && !displaces && !(is_in_cluster(&given) && needs_single_node) {
             properties.set(key, with_own_id(key, value, &given));
         }
     }

@@ -34,7 +34,7 @@ pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>
             },
             None if super::authorization::KEYS.contains(&key) => {}
             None if key.starts_with("yeoul.") => errors.push(unknown_own(key)),
-            None if key.starts_with("config.providers.") => {}
+            None if key.starts_with("config.providers.") || key.starts_with(super::tier::STORE_PREFIX) => {}
             None if let Some(row) = of_login(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),
             None if of_listener(key).is_some() => {
                 let checked = of_listener(key).map_or(Ok(()), |row| parse(row, value).map(drop));

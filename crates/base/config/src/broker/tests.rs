@@ -319,6 +319,17 @@ fn settings_of_a_mechanism_are_checked_and_their_secrets_are_never_printed() {
 }
 
 #[test]
+fn tiered_storage_needs_an_address_and_hides_the_settings_of_its_store() {
+    let enable = "remote.log.storage.system.enable=true";
+    assert!(errors(&[enable])[0].contains("rsm.config.url"));
+    let (config, notices) = read(&[enable, "rsm.config.url=s3://me:hunter2@bucket", "rsm.config.token=hunter2"]);
+    assert_eq!(config.tier.options, [("token".to_owned(), "hunter2".to_owned())]);
+    assert!(notices.is_empty() && !format!("{config:?} {:?}", crate::describe_broker(&config)).contains("hunter2"));
+    let (config, notices) = read(&["rsm.config.url=/tier"]);
+    assert_eq!((config.tier.url, notices.len()), (None, 1));
+}
+
+#[test]
 fn a_prefix_that_applies_to_no_listener_is_a_notice() {
     let notices = |name: &str| read(&[&format!("listener.name.{name}.ssl.client.auth=required")]).1;
     for name in ["CONTROLLER", "controler"] {

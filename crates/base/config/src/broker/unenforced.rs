@@ -11,7 +11,6 @@ const RULES: &[(&str, &str)] = &[
     (CLIENT_QUOTA_CALLBACK_CLASS.name, "does not call classes for quotas"),
     (CREATE_TOPIC_POLICY_CLASS_NAME.name, "does not check new topics against a policy"),
     (PRINCIPAL_BUILDER_CLASS.name, "does not call classes for principals"),
-    (REMOTE_LOG_STORAGE_SYSTEM_ENABLE.name, "does not copy records to remote storage"),
     (SSL_ENGINE_FACTORY_CLASS.name, "does not call classes for TLS"),
 ];
 

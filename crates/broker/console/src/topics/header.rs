@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use diagnostics::{Health, Retention, Traffic};
+use diagnostics::{Health, Retention, TierExtent, Traffic};
 use metadata::Topic;
 
 use crate::prelude::*;
@@ -38,6 +38,8 @@ pub(crate) struct Header {
     pub(super) traffic: Option<Traffic>,
     /// The size of the leaders' logs. Further replicas do not count.
     pub(super) size_bytes: Option<u64>,
+    /// It is also null if the topic is not tiered.
+    pub(super) tier: Option<TierExtent>,
     /// The number of offsets. Compaction and transaction markers make the number of messages smaller.
     pub(super) messages: Option<u64>,
     /// It needs the permission `DescribeConfigs`.
@@ -55,6 +57,7 @@ impl Header {
             health: Some(topic.health),
             traffic: topic.traffic,
             size_bytes: topic.size_bytes,
+            tier: topic.tier(),
             messages: topic.messages,
             retention: topic.retention.filter(|_| may_see_settings),
         }
@@ -204,7 +207,17 @@ fn facts(cx: &Context, header: &Header) -> Vec<Markup> {
         Retention { ms: None, bytes: None, compacted: true } => t!(cx, "compacted"),
         _ => t!(cx, "retention {limit}", limit = retention_text(cx, retention)),
     });
-    [traffic, size, retention, Some(health_text(cx, header))].into_iter().flatten().collect()
+    let parts = header.tier.map(|tier| {
+        t!(
+            cx,
+            "{local} local, {tiered} tiered",
+            local = cx.bytes(tier.local_bytes),
+            tiered = cx.bytes(tier.tiered_bytes)
+        )
+    });
+    let since = header.tier.and_then(|tier| tier.waiting_since_ms).map(|ms| cx.time(ms, Precision::Minute));
+    let waiting = since.map(|time| t!(cx, "oldest segment waiting for its upload since {time}", time = time));
+    [traffic, size, parts, waiting, retention, Some(health_text(cx, header))].into_iter().flatten().collect()
 }
 
 fn health_text(cx: &Context, header: &Header) -> Markup {

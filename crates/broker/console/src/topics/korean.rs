@@ -1,6 +1,8 @@
 //! The Korean texts of the pages about topics.
 
 pub(crate) const TEXTS: &[(&str, &str)] = &[
+    ("{local} local, {tiered} tiered", "로컬 {local}, 계층형 스토리지 {tiered}"),
+    ("oldest segment waiting for its upload since {time}", "가장 오래된 세그먼트가 {time}부터 업로드 대기 중"),
     ("Topic {topic} was not created.", "{topic} 토픽을 만들지 못했습니다."),
     (
         "The cluster has {n} brokers, and {replicas} replicas were requested. Request {n} or fewer.",

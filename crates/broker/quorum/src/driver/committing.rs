@@ -26,7 +26,7 @@ impl Driver {
         let previous = self.shared.image.load_full();
         let image = self.store_image();
         self.snapshot_rules.compare_features(&previous.image.features, &image.image.features);
-        self.remove_erasure_records(&image).await;
+        self.remove_own_records(&image).await;
         self.publisher.publish(&image, self.applied.loader.take_delta());
         // A caller must find its change in the listener.
         self.finish_catching_up();
@@ -83,16 +83,16 @@ impl Driver {
         self.events.send_later(async move { Some(Event::SnapshotWritten(written.await.ok().flatten())) });
     }
 
-    /// Replaces the log by a snapshot after erasures were disabled, because Apache Kafka cannot read their records.
+    /// Replaces the log by a snapshot after erasures or tiering were disabled, because Apache Kafka cannot read their records.
     ///
     /// The task waits for it, because the operator can stop the node as soon as the change is visible.
-    async fn remove_erasure_records(&mut self, image: &Arc<CommittedImage>) {
-        if !self.applied.has_dropped_erasures || self.applied.loader.in_transaction() {
+    async fn remove_own_records(&mut self, image: &Arc<CommittedImage>) {
+        if !self.applied.has_dropped_feature || self.applied.loader.in_transaction() {
             return;
         }
         let (shared, new) = (self.shared.clone(), self.new_snapshot(image.clone(), true));
         if let Ok(Some(written)) = spawn_blocking(move || snapshots::create(&shared, &new)).await {
-            self.applied.has_dropped_erasures = written.log_start.is_none();
+            self.applied.has_dropped_feature = written.log_start.is_none();
             self.snapshot_rules.taken(self.shared.host.clock.now_ms());
             self.report_snapshot(written);
         }

@@ -133,6 +133,7 @@ with_error_code! {
     BeginQuorumEpochRequest: (checks::begin_quorum_epoch::CLUSTER),
     BrokerHeartbeatRequest: (checks::broker_heartbeat::CLUSTER),
     BrokerRegistrationRequest: (checks::broker_registration::CLUSTER),
+    CommitTierRequest: (checks::commit_tier::CLUSTER),
     ControllerRegistrationRequest: (checks::controller_registration::CLUSTER),
     DeleteShareGroupOffsetsRequest: (checks::delete_share_group_offsets::GROUP, group_id),
     DescribeAclsRequest: (checks::describe_acls::CLUSTER),

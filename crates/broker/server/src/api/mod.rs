@@ -71,7 +71,9 @@ use protocol::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
     ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
 };
-use protocol::messages::{ConfirmErasureRequest, DescribeErasuresRequest, EraseRecordsRequest};
+use protocol::messages::{
+    CommitTierRequest, ConfirmErasureRequest, DescribeErasuresRequest, EraseRecordsRequest, RestoreTierRequest,
+};
 use protocol::messages::{
     DeleteShareGroupStateRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
     ReadShareGroupStateSummaryRequest, WriteShareGroupStateRequest,
@@ -241,9 +243,11 @@ static ROWS: &[Row] = &[
     row::<StreamsGroupTopologyDescriptionUpdateRequest>(),
     row::<UnregisterControllerRequest>().on_controllers(),
     // An entry has no result, but the metadata copies it several times.
+    row::<RestoreTierRequest>().weighing(Weights { outer: 1024, inner: 256 }).on_controllers(),
     row::<EraseRecordsRequest>().weighing(Weights { outer: 256, inner: 256 }).on_controllers(),
     row::<ConfirmErasureRequest>().on_controllers(),
     row::<DescribeErasuresRequest>(),
+    row::<CommitTierRequest>().only_on_controllers(),
 ];
 
 const fn row<R: Handle + Guard>() -> Row {

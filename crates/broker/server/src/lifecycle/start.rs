@@ -239,10 +239,18 @@ impl Server {
         producer_memory::start(&broker.node, &broker.log_dirs);
         fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);
         replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
-        crate::partitions::erasures::start(&broker.node, &broker.partitions.erasures, &broker.log_dirs.directories);
+        crate::partitions::erasures::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
+        self.membership_tasks.spawn(super::tier_notices::log(Arc::clone(&broker.node)));
+        self.membership_tasks.spawn(crate::partitions::tier::deletion::run(
+            Arc::clone(&broker.node),
+            Arc::clone(&broker.partitions.tier),
+        ));
         // A check would take the missing history of a witness for a hole.
         if !broker.node.is_witness() {
+            self.queue.watch_tier(&broker.node, &broker.partitions);
             crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
+            crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
+            crate::coordinators::groups::backup::start(&broker);
         }
         crate::coordinators::groups::start(&broker);
         crate::coordinators::groups::growth::start(&broker);

@@ -41,12 +41,16 @@ pub(crate) fn of_broker(
         cluster_id: node.cluster_id.clone(),
         incarnation_id: incarnation.id,
         listeners: advertised.iter().map(endpoint).collect(),
-        features: metadata::registered_features(node.is_witness()).map(feature).collect(),
+        features: metadata::registered_features(node.is_witness()).chain(store_feature(node)).map(feature).collect(),
         rack: node.config().node.rack.clone(),
         log_dirs: directories.online_ids(),
         previous_broker_epoch: stored_epoch::previous(directories),
         ..Default::default()
     }
+}
+
+fn store_feature(node: &Node) -> Option<(&'static str, i16, i16)> {
+    (node.config().tier.url.is_some() && !node.is_witness()).then_some((metadata::TIER_STORE, 0, 1))
 }
 
 /// Prepares the log directories for the registration, unless the broker has registered as a single node. The metadata must be current.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::{ClientError, REPORT_CLIENT_ID};
 use controller::{Context, Decision};
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use protocol::messages::{ConfirmErasureRequest, DescribeQuorumRequest};
+use protocol::messages::{CommitTierRequest, ConfirmErasureRequest, DescribeQuorumRequest};
 use protocol::{ApiKey, ErrorCode, Request, Struct};
 use quorum::{Leadership, QuorumError, VoterStatus};
 use tokio::time::timeout;
@@ -95,6 +95,18 @@ impl Node {
         let now_ms = self.host.clock.now_ms();
         let decided =
             self.change_or_ask(&request, |context| controller::confirm_erasure(context.image, &request, "", now_ms));
+        match ErrorCode::from(decided.await.map_err(|error| error.code())?.error_code) {
+            ErrorCode::None => Ok(()),
+            error => Err(error),
+        }
+    }
+
+    /// Sends CommitTier with the id and the epoch of this broker. [`controller::commit_tier`] has the rules.
+    ///
+    /// This broker may apply the change after the response. After an error, the change may still be committed.
+    pub(crate) async fn commit_tier(&self, request: CommitTierRequest) -> Result<(), ErrorCode> {
+        let request = CommitTierRequest { broker_id: self.id, broker_epoch: self.epoch(), ..request };
+        let decided = self.change_or_ask(&request, |context| controller::commit_tier(context.image, &request));
         match ErrorCode::from(decided.await.map_err(|error| error.code())?.error_code) {
             ErrorCode::None => Ok(()),
             error => Err(error),

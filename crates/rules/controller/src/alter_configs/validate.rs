@@ -6,18 +6,22 @@ use config::keys::group::{ERRORS_DEADLETTERQUEUE_TOPIC_NAME, YEOUL_GROUP_ALLOWED
 use config::{Overrides, Scope, setting, validate_client_metrics, validate_group_configs, validate_topic_configs};
 use metadata::{ConfigResource, ResourceType};
 use protocol::ErrorCode;
-use protocol::messages::ConfigRecord;
+use protocol::messages::{ConfigRecord, MetadataRecord};
 
 use crate::topic_name::validate_topic_name;
-use crate::{Context, Refusal};
+use crate::{Context, Refusal, tiers};
 
 /// Maximum length of a value in UTF-16 units, as Kafka counts.
 const VALUE_LENGTH_MAX: usize = i16::MAX as usize;
 /// A message quotes this much of an owner.
 const OWNER_CHARS_MAX: usize = 255;
 
-/// Checks the settings that a resource would have after these records.
-pub(super) fn check(context: &Context<'_>, resource: &ConfigResource, records: &[ConfigRecord]) -> Result<(), Refusal> {
+/// Checks the settings that a resource would have after these records. Returns a further record if they switch tiering on or off.
+pub(super) fn check(
+    context: &Context<'_>,
+    resource: &ConfigResource,
+    records: &[ConfigRecord],
+) -> Result<Option<MetadataRecord>, Refusal> {
     records.iter().try_for_each(|record| check_record(context, resource, record))?;
     let stored = context.image.configs.of(resource).filter(|(name, _)| !is_obsolete(resource, name));
     let mut settings: Overrides = stored.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -28,7 +32,11 @@ pub(super) fn check(context: &Context<'_>, resource: &ConfigResource, records: &
         }
     }
     check_settings(context, resource, &settings)?;
-    check_existence(context, resource)
+    check_existence(context, resource)?;
+    let topic = context.image.topics.by_name(&resource.name).filter(|_| resource.resource_type == ResourceType::TOPIC);
+    let Some(topic) = topic else { return Ok(None) };
+    let switch = tiers::switch(context, &topic.name, &settings)?;
+    Ok(switch.map(|is_tiered| tiers::switch_record(context.image, topic.id, is_tiered)))
 }
 
 /// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9. It must not prevent other changes.
@@ -52,6 +60,9 @@ fn check_record(context: &Context<'_>, resource: &ConfigResource, record: &Confi
         if record.value.is_none() {
             return invalid("Cluster-level min.insync.replicas cannot be removed while ELR is enabled.");
         }
+    }
+    if resource.resource_type == ResourceType::BROKER {
+        tiers::check_default(context.image, record)?;
     }
     let length = |value: &String| value.encode_utf16().count();
     if record.value.as_ref().map_or(0, length) > VALUE_LENGTH_MAX {

@@ -347,8 +347,8 @@ fn a_change_of_min_insync_replicas_clears_the_eligible_leader_replicas() {
     ];
     let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
     let mut random = || 0;
-    let context = controller::Context { image: cluster.image(), config: &cluster.config, random: &mut random };
-    let records = incremental_alter_configs(&context, &request, Listener::Broker).records;
+    let mut context = controller::Context { image: cluster.image(), config: &cluster.config, random: &mut random };
+    let records = incremental_alter_configs(&mut context, &request, Listener::Broker).records;
     let cleared: Vec<&str> = records
         .iter()
         .filter_map(|record| match record {

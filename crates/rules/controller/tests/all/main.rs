@@ -11,5 +11,6 @@ mod directories;
 mod elect_leaders;
 mod erasures;
 mod support;
+mod tiers;
 mod tokens_and_quotas;
 mod update_features;

@@ -61,6 +61,7 @@ impl Sample {
                 let growth = growth(*growth_bytes_per_day, growing_topic.as_ref());
                 disk_fills(*broker, path, *in_ms, growth, spare_disk.as_ref())
             }
+            Problem::TierFails { broker, error } => tier_fails(*broker, error),
             Problem::BudgetExhausted { broker, shortage } => budget_exhausted(*broker, shortage),
             Problem::LosesMessages { group, topic, in_ms, lag, retention_ms, retention_bytes, is_abandoned } => self
                 .loses_messages(group, *in_ms)
@@ -137,6 +138,12 @@ fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>
             .because(clients_work.then(|| say!("Producers and consumers work.")));
     }
     advice.then(restart(&[id])).then(say!("If it runs, its own console names the cause, such as a hanging disk."))
+}
+
+fn tier_fails(id: i32, error: &str) -> Advice {
+    Advice::new(say!("Tiered storage fails on broker {id}", id = number(id)))
+        .because(say!("Error: {error}.", error = name(error.trim_end_matches('.'))))
+        .because(say!("Reads of tiered messages can fail. Messages stay on the local disks until their upload works."))
 }
 
 fn disk_failed(id: i32, path: &str, error: &str, since: Option<Value>, partitions: usize) -> Advice {

@@ -7,7 +7,7 @@ use protocol::Message;
 use protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest, AlterPartitionResponse,
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerHeartbeatRequest, BrokerRegistrationRequest,
-    ControllerRegistrationRequest, ControllerRegistrationResponse,
+    CommitTierRequest, CommitTierResponse, ControllerRegistrationRequest, ControllerRegistrationResponse,
 };
 
 use crate::Broker;
@@ -53,6 +53,13 @@ impl Handle for AllocateProducerIdsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let rejection = |error_code| AllocateProducerIdsResponse { error_code, ..Default::default() };
         commit(broker, call, rejection, move |context| controller::allocate_producer_ids(context.image, &self))
+    }
+}
+
+impl Handle for CommitTierRequest {
+    fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        let rejection = |error_code| CommitTierResponse { error_code };
+        commit(broker, call, rejection, move |context| controller::commit_tier(context.image, &self))
     }
 }
 

@@ -15,6 +15,7 @@ mod quotas;
 mod remote_ends;
 mod requests;
 mod share_delivery;
+mod tier;
 mod transactions;
 mod witness;
 
@@ -88,6 +89,7 @@ fn of_serving(
     families.extend(requests::of_logins(broker));
     families.extend(certificates::of_listeners(&broker.security.certificates));
     families.extend(partitions::of_partitions(broker));
+    families.extend(tier::of_leaders(broker, now_ms));
     families.extend(share_delivery::of_deliveries(broker));
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));

@@ -30,7 +30,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 
 pub(crate) use groups::of_member;
-pub(crate) use reading::{Start, witness_disk};
+pub(crate) use reading::{Start, tier_error, witness_disk};
 pub(crate) use round::{answer_positions, answer_reading};
 
 use crate::Broker;

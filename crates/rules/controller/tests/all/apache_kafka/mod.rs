@@ -94,6 +94,7 @@ fn request(
             compare(words, |request| elect_leaders(context, request).expect("the election type is known"))
         }
         "IncrementalAlterConfigs" => {
+            let context = &mut Context { image: context.image, config: context.config, random: &mut || 0 };
             compare(words, |request| incremental_alter_configs(context, request, Listener::Controller))
         }
         other => Err(format!("unknown action {other}").into()),

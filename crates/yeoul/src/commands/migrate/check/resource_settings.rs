@@ -54,15 +54,20 @@ fn judge_setting(facts: &Facts, resource: &Resource, key: &str, value: &str, fin
         return findings.block(Area::Settings, &subject, &format!("Yeoul would use the default: {error}"), &removal());
     }
     match effect(row, value) {
-        Effect::None => {}
-        _ if key == "remote.storage.enable" => {
-            let problem = "the topic uses tiered storage, but Yeoul cannot read records in remote storage";
+        // With Yeoul's feature, the tier is Yeoul's own.
+        _ if key == "remote.storage.enable"
+            && value.trim().eq_ignore_ascii_case("true")
+            && !facts.features.contains_key(metadata::TIER_VERSION) =>
+        {
+            let problem =
+                "the topic uses tiered storage, but Yeoul cannot read the records that Kafka's plugin has stored";
             let disable = alter("--add-config remote.storage.enable=false,remote.log.delete.on.disable=true");
             let remedy = format!(
                 "copy the records that you need to another topic. Then {disable}, which DELETES the remote records"
             );
             findings.block(Area::Settings, &subject, problem, &remedy);
         }
+        Effect::None => {}
         Effect::Harmless => findings.note(Area::Settings, &subject, &format!("Yeoul ignores {key}"), "none"),
         Effect::Difference(severity, area, text) => {
             findings.add(severity, area, &subject, &format!("`{key}` is set, but {text}"), &removal());

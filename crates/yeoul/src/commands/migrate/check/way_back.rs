@@ -4,7 +4,7 @@ use config::keys::broker::*;
 use config::keys::group::YEOUL_GROUP_OWNER;
 use config::keys::topic::YEOUL_GROWTH_STEPS;
 use config::{Overrides, Properties};
-use metadata::{ERASURE_VERSION, METADATA_VERSION, TAKEOVER_VERSION, WITNESS_VERSION};
+use metadata::{ERASURE_VERSION, METADATA_VERSION, TAKEOVER_VERSION, TIER_VERSION, WITNESS_VERSION};
 
 use super::facts::{Facts, Program};
 use super::features::release;
@@ -20,7 +20,12 @@ const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginMod
 const NO_WITNESS: &str = "Apache Kafka does not support a witness";
 const THIRD_BROKER: &str = "first make the witness a third broker: see docs/two-brokers.md";
 /// The features that keep Apache Kafka out, each with its problem and remedy.
-const OWN_FEATURES: [(&str, &str, &str); 2] = [
+const OWN_FEATURES: [(&str, &str, &str); 3] = [
+    (
+        TIER_VERSION,
+        "Apache Kafka cannot read Yeoul's tiered storage",
+        "run `yeoul storage download`, switch tiering off, and disable the feature yeoul.tier.version: see docs/tiering.md",
+    ),
     (WITNESS_VERSION, NO_WITNESS, THIRD_BROKER),
     (
         TAKEOVER_VERSION,

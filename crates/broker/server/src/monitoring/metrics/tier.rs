@@ -1,0 +1,44 @@
+//! Metrics of tiered storage, for the partitions that this broker leads.
+
+use std::collections::BTreeMap;
+
+use super::SERIES_MAX;
+use super::family::{Family, Value};
+use crate::Broker;
+
+const TOPIC_METRICS: [(&str, &str); 3] = [
+    ("kafka_server_brokertopicmetrics_remotelogsizebytes", "Size of the records in tiered storage"),
+    ("kafka_server_brokertopicmetrics_remotecopylagbytes", "Size of the segments that wait for their upload"),
+    ("kafka_server_brokertopicmetrics_remotecopylagsegments", "Segments that wait for their upload"),
+];
+
+/// Returns nothing if the cluster does not use tiered storage.
+pub(super) fn of_leaders(broker: &Broker, now_ms: i64) -> Vec<Family> {
+    let (image, tier) = (&broker.node.published().image, &broker.partitions.tier);
+    if image.tiers.id().is_none() {
+        return Vec::new();
+    }
+    let (statuses, mut topics) = (tier.status(), BTreeMap::<&str, [u64; 3]>::new());
+    for status in &statuses {
+        let Some(topic) = image.topics.by_id(status.topic_id) else { continue };
+        let [tiered_bytes, waiting_bytes, waiting_segments] = topics.entry(&topic.name).or_default();
+        *tiered_bytes += image.tiers.pointer(topic.id, status.partition).map_or(0, |it| it.bytes.unsigned_abs());
+        *waiting_bytes += status.waiting_bytes;
+        *waiting_segments += status.waiting_segments as u64;
+    }
+    let gauge = |name, help, value| Family::gauge(name, help).with(Vec::new(), value);
+    let of_topics = TOPIC_METRICS.into_iter().enumerate().map(|(index, (name, help))| {
+        let mut family = gauge(name, help, Value::whole(topics.values().map(|sums| sums[index]).sum::<u64>()));
+        for (topic, sums) in topics.iter().take(SERIES_MAX) {
+            family.add(vec![("topic", (*topic).to_owned())], Value::whole(sums[index]));
+        }
+        family
+    });
+    let since_ms = statuses.iter().filter_map(|status| status.waiting_since_ms).fold(now_ms, i64::min);
+    let waited = Value::Gauge(now_ms.saturating_sub(since_ms) as f64 / 1e3);
+    let waited = gauge("yeoul_tier_oldest_waiting_segment_seconds", "Longest wait of a segment for its upload", waited);
+    let fails = Value::flag(crate::monitoring::sampling::tier_error(broker).is_some());
+    of_topics
+        .chain([waited, gauge("yeoul_tier_failing", "Whether tiered storage has failed recently", fails)])
+        .collect()
+}

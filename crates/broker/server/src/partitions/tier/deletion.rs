@@ -1,0 +1,71 @@
+//! Deletes the folders of topics that are no longer tiered, while this broker is the cluster's caretaker of the store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::tier::Folder;
+use metadata::{Image, Tiers};
+use protocol::messages::{CommitTierRequest, TierDeletionRecord};
+use store::StoreError;
+
+use super::Tier;
+use crate::node::Node;
+
+/// This pause also lets the leaders end their uploads, so that the first deletion usually leaves nothing.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY: Duration = Duration::from_secs(5);
+
+/// Runs until the node stops. Without deletions, it has no timer.
+pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
+    let has_work =
+        |image: &Image| image.tiers.deletions().next().is_some() && image.cluster.tier_caretaker() == Some(node.id);
+    let mut published = node.published.clone();
+    while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        for deletion in Vec::from_iter(controller::due_tier_deletions(&seen.image, node.host.clock.now_ms())) {
+            match sweep(&node, &seen.image.tiers, &deletion).await {
+                // After a failed commit, the deletion is still due.
+                Ok(true) => {
+                    _ = node.commit_tier(CommitTierRequest { deletions: vec![deletion], ..Default::default() }).await
+                }
+                Ok(false) => break,
+                Err(error) => {
+                    tier.report(
+                        &node,
+                        &Folder::new(&node.cluster_id, deletion.topic_id, deletion.generation, 0),
+                        &error.into(),
+                    );
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
+    }
+}
+
+/// Deletes a topic's folder, and after the last tiered topic also the backups. Returns false if the metadata did not confirm it.
+pub(super) async fn sweep(node: &Node, seen: &Tiers, deletion: &TierDeletionRecord) -> Result<bool, StoreError> {
+    let &TierDeletionRecord { topic_id, generation, .. } = deletion;
+    let is_deleted = |tiers: &Tiers| tiers.id() == seen.id() && tiers.deletion(topic_id, generation).is_some();
+    let topic = Folder::of_topic(&node.cluster_id, topic_id, generation);
+    // The listing of a whole topic can be too large.
+    for partition in node.tier_store()?.folders(&topic).await? {
+        if !delete_if(node, &format!("{topic}/{partition}"), is_deleted).await? {
+            return Ok(false);
+        }
+    }
+    let is_unused = |tiers: &Tiers| tiers.topics().next().is_none();
+    match seen.id().filter(|_| is_unused(seen)) {
+        Some(id) => delete_if(node, &::tier::backup::prefix(&node.cluster_id, id), is_unused).await,
+        None => Ok(true),
+    }
+}
+
+/// Checks the controller's metadata after the listing, so that a broker with old metadata deletes no new object.
+async fn delete_if(node: &Node, prefix: &str, holds: impl Fn(&Tiers) -> bool) -> Result<bool, StoreError> {
+    let store = node.tier_store()?;
+    let keys = Vec::from_iter(store.list(prefix).await?.into_iter().map(|listed| listed.key));
+    if node.catch_up().await.is_err() || !holds(&node.published().image.tiers) {
+        return Ok(false);
+    }
+    store.delete(&keys).await.map(|()| true)
+}

@@ -1,0 +1,186 @@
+//! Tiered storage: its feature, switching it on and off for a topic (KIP-950), CommitTier, and the deletion of folders.
+
+use config::Overrides;
+use config::keys::broker::LOG_CLEANUP_POLICY;
+use config::keys::topic::{CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, REMOTE_STORAGE_ENABLE};
+use config::keys::{Key, OfTopic, ValueType};
+use metadata::{Image, TIER_VERSION};
+use protocol::messages::{
+    CommitTierRequest, CommitTierResponse, ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionChangeRecord,
+    TierDeletionRecord, TierIdRecord, TierPointer, TierPointerRecord, TierTopicRecord,
+};
+use protocol::{ErrorCode, Uuid};
+
+use crate::brokers::check_epoch;
+use crate::{Context, Decision, RECORDS_MAX, Refusal, coordinator_topics, update_features};
+
+/// A folder is deleted again after this time, because an upload can complete after the first deletion.
+const LATE_UPLOAD_MS: i64 = 3_600_000;
+const MANIFEST_NAME_BYTES_MAX: usize = 255;
+
+fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
+    Err(Refusal::new(ErrorCode::InvalidConfig, message))
+}
+
+fn tiered_names(image: &Image) -> impl Iterator<Item = &str> {
+    image.tiers.topics().filter_map(|(topic_id, _)| Some(&*image.topics.by_id(topic_id)?.name))
+}
+
+/// Decides whether the new settings of a topic switch its tiering on (true) or off (false).
+pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<Option<bool>, Refusal> {
+    let is_set = |key: Key<OfTopic, bool>| settings.get(key.name).and_then(|text| bool::from_text(text)) == Some(true);
+    let generation = context.image.topics.by_name(name).and_then(|topic| context.image.tiers.generation(topic.id));
+    match (generation.is_some(), is_set(REMOTE_STORAGE_ENABLE)) {
+        (false, true) if coordinator_topics::is_internal(name) => {
+            invalid(format!("Topic {name} is internal. The brokers need its records locally, so it cannot be tiered."))
+        }
+        (false, true) => check_nodes(context).map(|()| Some(true)),
+        (true, false) if is_set(REMOTE_LOG_DELETE_ON_DISABLE) => Ok(Some(false)),
+        (true, false) => invalid(
+            "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and turn \
+             to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote \
+             storage and delete all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
+        ),
+        _ => Ok(None),
+    }
+}
+
+/// Returns the record of a [`switch`].
+pub(crate) fn switch_record(image: &Image, topic_id: Uuid, is_tiered: bool) -> MetadataRecord {
+    let generation = image.tiers.generation(topic_id).unwrap_or_else(|| image.tiers.next_generation(topic_id));
+    TierTopicRecord { topic_id, generation, is_tiered }.into()
+}
+
+/// Checks that all nodes can read the pointers, and that the running brokers have a store. The controller itself needs none.
+pub(crate) fn check_nodes(context: &Context<'_>) -> Result<(), Refusal> {
+    let cluster = &context.image.cluster;
+    if !cluster.brokers().any(|broker| cluster.has_tier_store(broker.broker_id)) {
+        return invalid(
+            "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
+        );
+    }
+    let obstacle =
+        update_features::obstacle_to_raising(context.image, context.config, TIER_VERSION, "read tiered topics");
+    obstacle.map_or(Ok(()), invalid)?;
+    match cluster.brokers().find(|broker| !broker.fenced && !cluster.has_tier_store(broker.broker_id)) {
+        Some(broker) => invalid(format!(
+            "Broker {} has no store for tiered topics. Restart it with `remote.log.storage.system.enable=true` and the \
+             `rsm.config.url` of the other brokers.",
+            broker.broker_id
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Rejects a broker setting that would compact a tiered topic.
+pub(crate) fn check_default(image: &Image, record: &ConfigRecord) -> Result<(), Refusal> {
+    if record.name == LOG_CLEANUP_POLICY.name
+        && record.value.as_ref().is_some_and(|policy| policy.contains("compact"))
+        && let Some(name) = tiered_names(image).find(|name| image.configs.of_topic(name).text(CLEANUP_POLICY).is_none())
+    {
+        return invalid(format!(
+            "Topic {name} is tiered, so it cannot be compacted. Set its `cleanup.policy=delete` first."
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the records that raise the feature, unless it is raised. Call [`check_nodes`] first.
+pub(crate) fn raise_feature(context: &mut Context<'_>) -> Vec<MetadataRecord> {
+    if context.image.features.level(TIER_VERSION) > 0 {
+        return Vec::new();
+    }
+    let level = FeatureLevelRecord { name: TIER_VERSION.to_owned(), feature_level: 1 };
+    vec![level.into(), TierIdRecord { tier_id: context.random_uuid() }.into()]
+}
+
+/// Raises the feature before the records of a request, if they need it.
+pub(crate) fn with_feature(context: &mut Context<'_>, mut records: Vec<MetadataRecord>) -> Vec<MetadataRecord> {
+    if records.iter().any(|record| matches!(record, MetadataRecord::TierTopic(_))) {
+        records.splice(..0, raise_feature(context));
+    }
+    records
+}
+
+/// Returns why the feature must stay. An unsafe downgrade leaves the objects of former topics in the store.
+pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<String> {
+    if let Some(name) = tiered_names(image).next() {
+        return Some(format!(
+            "Topic {name} is tiered. To keep its records, run `yeoul storage download` first. Then set \
+             `remote.storage.enable=false,remote.log.delete.on.disable=true`. See docs/tiering.md."
+        ));
+    }
+    let pending =
+        "The brokers still delete the objects of formerly tiered topics. Try again, or add `--unsafe` to leave them.";
+    (!is_unsafe && image.tiers.deletions().any(|deletion| deletion.swept_ms < 0)).then(|| pending.to_owned())
+}
+
+/// Returns the folders to delete at this time, each in the state to commit afterwards. The time is in milliseconds since 1970.
+pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = TierDeletionRecord> {
+    let due = image.tiers.deletions().filter(move |it| it.swept_ms < 0 || now_ms - it.swept_ms >= LATE_UPLOAD_MS);
+    due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, ..*it })
+}
+
+/// Decides CommitTier. A repeated request succeeds without records. A request has one of three kinds:
+/// - With `deletions`, any broker reports that it has deleted these folders.
+/// - With a manifest, the leader replaces the pointer. A higher start of the old pointer stays.
+/// - Without a manifest, the leader only raises the start. It need not know the outcome of a running upload.
+///
+/// Replies with `INVALID_UPDATE_VERSION` if the pointer has another manifest than `previous_manifest`, or a higher end.
+pub fn commit_tier(image: &Image, request: &CommitTierRequest) -> Decision<CommitTierResponse> {
+    let records = match check_epoch(image, request.broker_id, request.broker_epoch) {
+        Err(refusal) => Err(refusal.error),
+        Ok(_) if request.deletions.is_empty() => commit_pointer(image, request),
+        Ok(_) => Ok(commit_deletions(image, &request.deletions)),
+    };
+    match records {
+        Ok(records) => Decision { records, reply: CommitTierResponse::default() },
+        Err(error) => Decision::unchanged(CommitTierResponse { error_code: error.code() }),
+    }
+}
+
+/// A report only advances a known deletion by one step. It can never start one.
+fn commit_deletions(image: &Image, deletions: &[TierDeletionRecord]) -> Vec<MetadataRecord> {
+    let advances = |new: &&TierDeletionRecord| {
+        image.tiers.deletion(new.topic_id, new.generation).is_some_and(|old| new.is_complete == (old.swept_ms >= 0))
+    };
+    deletions.iter().filter(advances).take(RECORDS_MAX).cloned().map(MetadataRecord::from).collect()
+}
+
+fn commit_pointer(image: &Image, request: &CommitTierRequest) -> Result<Vec<MetadataRecord>, ErrorCode> {
+    let &CommitTierRequest { topic_id, partition, .. } = request;
+    let topic = image.topics.by_id(topic_id).filter(|_| image.tiers.generation(topic_id) == Some(request.generation));
+    let state =
+        topic.ok_or(ErrorCode::UnknownTopicId)?.partition(partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if state.leading_broker() != Some(request.broker_id) || state.leader_epoch != request.leader_epoch {
+        return Err(ErrorCode::FencedLeaderEpoch);
+    }
+    let old = image.tiers.pointer(topic_id, partition);
+    let pointer = next_pointer(old.unwrap_or(&TierPointer::default()), request)?;
+    // Metadata from a backup can be older than the tier. New records need a leader epoch above those of the tier.
+    let new_epochs = match usize::try_from(pointer.last_epoch.saturating_sub(state.leader_epoch)) {
+        Ok(RECORDS_MAX..) => return Err(ErrorCode::UnknownLeaderEpoch),
+        Ok(lost @ 1..) => lost + 1,
+        _ => 0,
+    };
+    let election =
+        PartitionChangeRecord { topic_id, partition_id: partition, leader: request.broker_id, ..Default::default() };
+    let record = (old != Some(&pointer)).then(|| TierPointerRecord { topic_id, partition, pointer }.into());
+    Ok(std::iter::repeat_n(election.into(), new_epochs).chain(record).collect())
+}
+
+fn next_pointer(old: &TierPointer, request: &CommitTierRequest) -> Result<TierPointer, ErrorCode> {
+    let new = &request.pointer;
+    if new.start < 0 || new.bytes < 0 || new.manifest.len() > MANIFEST_NAME_BYTES_MAX || new.manifest.contains('/') {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    let keeps_manifest = new.manifest.is_empty() || new.manifest == old.manifest;
+    if !keeps_manifest && (request.previous_manifest != old.manifest || new.end < old.end) {
+        return Err(ErrorCode::InvalidUpdateVersion);
+    }
+    let (start, kept) = (old.start.max(new.start), if keeps_manifest { old } else { new }.clone());
+    Ok(match start > kept.end {
+        true => TierPointer { start, end: start, last_epoch: -1, max_timestamp: -1, bytes: 0, ..kept },
+        false => TierPointer { start, ..kept },
+    })
+}

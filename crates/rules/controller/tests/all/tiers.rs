@@ -1,0 +1,247 @@
+//! Tests tiered topics: the feature, their settings, their pointers, and the deletion of their folders.
+
+use controller::*;
+use metadata::{Loader, ResourceType, TIER_STORE, TIER_VERSION};
+use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use protocol::messages::register_broker_record::BrokerFeature;
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::messages::*;
+use protocol::{ErrorCode, Listener, Uuid};
+
+use crate::support::TestCluster;
+
+const TOPIC: Uuid = Uuid([2; 16]);
+const ON: &str = "remote.storage.enable=true";
+const OFF: &str = "remote.storage.enable=false remote.log.delete.on.disable=true";
+
+fn node(broker_id: i32, fenced: bool, features: &[&str]) -> MetadataRecord {
+    let features = features.iter().map(|name| BrokerFeature { name: (*name).into(), ..Default::default() }).collect();
+    RegisterBrokerRecord { broker_id, broker_epoch: 10, fenced, features, ..Default::default() }.into()
+}
+
+/// Broker 1 leads the topic `t` in epoch 4. Broker 0 is down.
+fn cluster() -> TestCluster {
+    let mut cluster = TestCluster::new(0, &[]);
+    let (replicas, isr) = (vec![1, 0], vec![1]);
+    let partition = PartitionRecord {
+        topic_id: TOPIC,
+        partition_id: 0,
+        replicas,
+        isr,
+        leader: 1,
+        leader_epoch: 4,
+        ..Default::default()
+    };
+    cluster.apply(&[0, 1].map(|id| node(id, id == 0, &[TIER_VERSION, TIER_STORE])));
+    cluster.apply(&[TopicRecord { name: "t".into(), topic_id: TOPIC }.into(), partition.into()]);
+    cluster
+}
+
+fn tiered() -> TestCluster {
+    let mut cluster = cluster();
+    assert_eq!(alter(&mut cluster, "t", ON), "");
+    cluster
+}
+
+/// Changes a topic, or all brokers if the name is empty. Returns the error message.
+fn alter(cluster: &mut TestCluster, name: &str, settings: &str) -> String {
+    let set = |(name, value): (&str, &str)| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+        config_operation: 0,
+    };
+    let configs = settings.split(' ').filter_map(|pair| pair.split_once('=')).map(set).collect();
+    let ResourceType(resource_type) = if name.is_empty() { ResourceType::BROKER } else { ResourceType::TOPIC };
+    let resources = vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    let mut response = cluster.run(|context| incremental_alter_configs(context, &request, Listener::Broker));
+    response.responses.remove(0).error_message.unwrap_or_default()
+}
+
+fn upload(previous: &str, manifest: &str, start: i64, end: i64) -> CommitTierRequest {
+    let pointer =
+        TierPointer { start, end, last_epoch: 3, bytes: end, manifest: manifest.into(), ..Default::default() };
+    let leader = CommitTierRequest { broker_id: 1, broker_epoch: 10, leader_epoch: 4, ..Default::default() };
+    CommitTierRequest { topic_id: TOPIC, previous_manifest: previous.into(), pointer, ..leader }
+}
+
+/// Also checks that a snapshot keeps the result.
+fn commit(cluster: &mut TestCluster, request: &CommitTierRequest) -> ErrorCode {
+    let (response, mut loader) = (cluster.run(|context| commit_tier(context.image, request)), Loader::default());
+    cluster.image().records().for_each(|record| loader.apply(&record).expect("a valid snapshot"));
+    assert_eq!(loader.image().tiers, cluster.image().tiers);
+    response.error_code.into()
+}
+
+/// Commits the due deletions twice, and returns their generations.
+fn sweep(cluster: &mut TestCluster, now_ms: i64) -> Vec<i64> {
+    let deletions = due_tier_deletions(cluster.image(), now_ms).collect();
+    let request = CommitTierRequest { broker_id: 1, broker_epoch: 10, deletions, ..Default::default() };
+    commit(cluster, &request);
+    assert_eq!(commit_tier(cluster.image(), &request).records, []);
+    request.deletions.iter().map(|deletion| deletion.generation).collect()
+}
+
+fn lowers(cluster: &mut TestCluster, upgrade_type: i8) -> bool {
+    let update = FeatureUpdateKey { feature: TIER_VERSION.into(), upgrade_type, ..Default::default() };
+    let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+    cluster.run(|context| update_features(context, &request, 1, 0)).error_code == 0
+}
+
+#[test]
+fn the_first_tiered_topic_raises_the_feature_unless_a_node_runs_apache_kafka_or_has_no_store() {
+    let cluster = &mut cluster();
+    for (node, words) in [(node(2, true, &[]), "runs Apache Kafka"), (node(2, false, &[TIER_VERSION]), "has no store")]
+    {
+        cluster.apply(&[node]);
+        assert!(alter(cluster, "t", ON).contains(words));
+        assert_eq!((cluster.image().features.level(TIER_VERSION), cluster.image().tiers.id()), (0, None));
+    }
+    cluster.apply(&[node(2, true, &[TIER_VERSION])]);
+    assert_eq!(alter(cluster, "t", ON), "");
+    let image = cluster.image();
+    assert_eq!((image.features.level(TIER_VERSION), image.tiers.generation(TOPIC)), (1, Some(0)));
+    assert_eq!((image.tiers.id().is_some(), image.cluster.tier_caretaker()), (true, Some(1)));
+    let kafka = controller_registration(image, &ControllerRegistrationRequest::default());
+    assert_eq!(kafka.reply.error_code, ErrorCode::UnsupportedVersion.code());
+}
+
+#[test]
+fn contradicting_settings_are_refused_in_both_orders() {
+    for (name, settings) in [
+        ("t", "cleanup.policy=delete,compact"),
+        ("", "log.cleanup.policy=compact"),
+        ("t", "local.retention.ms=-1"),
+        ("t", "retention.bytes=5 local.retention.bytes=6"),
+        ("t", "remote.log.copy.disable=true local.retention.ms=5"),
+        ("t", "remote.copy.lag.ms=6 local.retention.ms=5"),
+    ] {
+        let plain = &mut cluster();
+        assert_eq!(alter(plain, name, settings), "");
+        let defaults = plain
+            .image()
+            .configs
+            .of(&metadata::ConfigResource::all_brokers())
+            .map(|(k, v)| (k.into(), v.into()))
+            .collect();
+        plain.config = plain.config.with_dynamic(&defaults, &Default::default());
+        assert_ne!(alter(plain, "t", ON), "", "{settings}");
+        assert_ne!(alter(&mut tiered(), name, settings), "", "{settings}");
+    }
+    let cluster = &mut tiered();
+    assert!(alter(cluster, "t", "remote.storage.enable=false").contains("without deleting"));
+    cluster.apply(&[TopicRecord { name: "__share_group_state".into(), topic_id: Uuid([3; 16]) }.into()]);
+    assert!(alter(cluster, "__share_group_state", ON).contains("internal"));
+}
+
+#[test]
+fn the_default_in_a_brokers_file_does_not_compact_a_tiered_topic() {
+    let broker = TestCluster::new(0, &[("log.cleanup.policy", "compact")]).config;
+    let own = [("remote.storage.enable".into(), "true".into())].into();
+    assert!(!config::TopicConfig::resolve(&broker, &own).cleanup_policy.compact);
+}
+
+#[test]
+fn only_the_current_leader_moves_a_pointer_and_never_backwards() {
+    let (cluster, next) = (&mut tiered(), || upload("a", "b", 0, 20));
+    for (request, error, expected) in [
+        (upload("", "", 0, 0), ErrorCode::None, ("", 0, 0, -1)),
+        (upload("", "a", 0, 10), ErrorCode::None, ("a", 0, 10, 3)),
+        (upload("", "a", 0, 10), ErrorCode::None, ("a", 0, 10, 3)),
+        (upload("", "x", 0, 20), ErrorCode::InvalidUpdateVersion, ("a", 0, 10, 3)),
+        (upload("a", "x", 0, 9), ErrorCode::InvalidUpdateVersion, ("a", 0, 10, 3)),
+        (CommitTierRequest { broker_id: 0, ..next() }, ErrorCode::FencedLeaderEpoch, ("a", 0, 10, 3)),
+        (CommitTierRequest { leader_epoch: 3, ..next() }, ErrorCode::FencedLeaderEpoch, ("a", 0, 10, 3)),
+        (CommitTierRequest { broker_epoch: 9, ..next() }, ErrorCode::StaleBrokerEpoch, ("a", 0, 10, 3)),
+        (CommitTierRequest { generation: 1, ..next() }, ErrorCode::UnknownTopicId, ("a", 0, 10, 3)),
+        (upload("", "", 5, 99), ErrorCode::None, ("a", 5, 10, 3)),
+        (next(), ErrorCode::None, ("b", 5, 20, 3)),
+        (upload("", "", 30, 0), ErrorCode::None, ("b", 30, 30, -1)),
+        (next(), ErrorCode::None, ("b", 30, 30, -1)),
+    ] {
+        assert_eq!(commit(cluster, &request), error, "{request:?}");
+        let pointer = cluster.image().tiers.pointer(TOPIC, 0).unwrap();
+        assert_eq!((&*pointer.manifest, pointer.start, pointer.end, pointer.last_epoch), expected);
+    }
+}
+
+#[test]
+fn a_tier_that_is_newer_than_the_metadata_raises_the_leader_epoch() {
+    let (cluster, mut request) = (&mut tiered(), upload("", "a", 0, 10));
+    request.pointer.last_epoch = 7;
+    commit(cluster, &request);
+    assert_eq!(cluster.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().leader_epoch, 8);
+}
+
+#[test]
+fn a_former_folder_is_deleted_at_once_and_after_an_hour_but_never_the_folder_in_use() {
+    let cluster = &mut tiered();
+    commit(cluster, &upload("", "a", 0, 10));
+    assert_eq!([OFF, ON].map(|settings| alter(cluster, "t", settings)), ["", ""]);
+    assert_eq!((cluster.image().tiers.generation(TOPIC), cluster.image().tiers.pointer(TOPIC, 0)), (Some(1), None));
+    assert_eq!([0, 3_599_999, 3_600_000, i64::MAX].map(|ms| sweep(cluster, ms)), [vec![0], vec![], vec![0], vec![]]);
+    cluster.apply(&[RemoveTopicRecord { topic_id: TOPIC }.into()]);
+    assert_eq!(sweep(cluster, 0), [1]);
+}
+
+#[test]
+fn the_feature_stays_while_the_store_has_records() {
+    let cluster = &mut tiered();
+    assert!(!lowers(cluster, 2) && !lowers(cluster, 3));
+    alter(cluster, "t", OFF);
+    assert!(!lowers(cluster, 2));
+    sweep(cluster, 0);
+    assert!(lowers(cluster, 2));
+    assert_eq!(cluster.image().tiers, Default::default());
+}
+
+/// Returns a cluster that is prepared for a restore, and the request for a topic.
+fn prepared() -> (TestCluster, RestoreTierRequest) {
+    let mut cluster = cluster();
+    cluster.run(|context| restore_tier(context, &RestoreTierRequest { next_producer_id: 7, ..Default::default() }));
+    let pointer = TierPointer { start: 3, end: 9, last_epoch: 5, ..Default::default() };
+    let request = RestoreTierRequest {
+        topic_name: "restored".into(),
+        topic_id: Uuid([3; 16]),
+        replication_factor: 3,
+        settings: vec![RestoredSetting {
+            name: "remote.storage.enable".into(),
+            value: "true".into(),
+            is_inherited: false,
+        }],
+        partitions: vec![RestoredPartition { leader_epoch: 6, pointer }],
+        ..Default::default()
+    };
+    (cluster, request)
+}
+
+#[test]
+fn a_restore_creates_a_topic_once_in_its_own_folder_with_new_producer_ids() {
+    let (mut cluster, mut request) = prepared();
+    let reply = cluster.run(|context| restore_tier(context, &request));
+    request.partitions[0].pointer.end = 4;
+    assert!(cluster.run(|context| restore_tier(context, &request)).was_restored);
+    let (image, id) = (cluster.image(), request.topic_id);
+    let partition = image.topics.by_id(id).unwrap().partition(0).unwrap();
+    assert_eq!((partition.leader_epoch, partition.replicas.len(), image.tiers.pointer(id, 0).unwrap().end), (6, 2, 9));
+    assert!(reply.generation > 0 && image.tiers.generation(id) == Some(reply.generation));
+    assert_eq!(image.producer_ids.next_producer_id, 7 + (1 << 32));
+    // The pending deletion would hit the new copy.
+    cluster.apply(&[RemoveTopicRecord { topic_id: id }.into()]);
+    assert_eq!(cluster.run(|context| restore_tier(context, &request)).error_code, ErrorCode::InvalidRequest.code());
+}
+
+#[test]
+fn a_restore_replaces_no_topic_and_takes_no_impossible_pointer() {
+    let check = |error: ErrorCode, spoil: fn(&mut RestoreTierRequest)| {
+        let (mut cluster, mut request) = prepared();
+        spoil(&mut request);
+        assert_eq!(cluster.run(|context| restore_tier(context, &request)).error_code, error.code());
+    };
+    check(ErrorCode::TopicAlreadyExists, |it| it.topic_name = "t".into());
+    check(ErrorCode::TopicAlreadyExists, |it| it.topic_id = TOPIC);
+    check(ErrorCode::InvalidRequest, |it| it.topic_name = "__consumer_offsets".into());
+    check(ErrorCode::InvalidRequest, |it| it.partitions.clear());
+    check(ErrorCode::InvalidRequest, |it| it.partitions[0].leader_epoch = 5);
+    check(ErrorCode::InvalidRequest, |it| it.partitions[0].pointer.end = i64::MAX);
+}

@@ -1,0 +1,115 @@
+//! The tiered topics, the pointers of their partitions, and the folders to delete. `docs/decisions/tiering.md` explains the design.
+
+use protocol::Uuid;
+use protocol::messages::{
+    MetadataRecord, TierDeletionRecord, TierIdRecord, TierPointer, TierPointerRecord, TierTopicRecord,
+};
+use rpds::RedBlackTreeMapSync;
+
+use crate::{ApplyError, Delta, Topics};
+
+/// A topic that is tiered, or was tiered before.
+#[derive(Clone, Debug, PartialEq)]
+struct TopicTier {
+    generation: i64,
+    is_tiered: bool,
+    pointers: RedBlackTreeMapSync<i32, TierPointer>,
+}
+
+/// The state of tiered storage. It is empty while [`TIER_VERSION`](crate::TIER_VERSION) is disabled. Clones share their data.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Tiers {
+    id: Option<Uuid>,
+    topics: RedBlackTreeMapSync<Uuid, TopicTier>,
+    deletions: RedBlackTreeMapSync<(Uuid, i64), TierDeletionRecord>,
+}
+
+impl Tiers {
+    /// Returns the random id that separates this cluster from a lost one with the same cluster id.
+    pub fn id(&self) -> Option<Uuid> {
+        self.id
+    }
+
+    /// Returns the generation that names a topic's folder. `None` unless the topic is tiered.
+    pub fn generation(&self, topic_id: Uuid) -> Option<i64> {
+        self.topics.get(&topic_id).filter(|topic| topic.is_tiered).map(|topic| topic.generation)
+    }
+
+    /// Returns a generation that the topic has not used, so that a pending deletion cannot hit its new objects.
+    pub fn next_generation(&self, topic_id: Uuid) -> i64 {
+        self.topics.get(&topic_id).map_or(0, |topic| topic.generation.wrapping_add(1))
+    }
+
+    /// Returns the id and the generation of each tiered topic, ordered by id.
+    pub fn topics(&self) -> impl Iterator<Item = (Uuid, i64)> {
+        self.topics.iter().filter(|(_, topic)| topic.is_tiered).map(|(id, topic)| (*id, topic.generation))
+    }
+
+    /// Returns the pointer of a partition. `None` before the first commit of a leader.
+    pub fn pointer(&self, topic_id: Uuid, partition: i32) -> Option<&TierPointer> {
+        self.topics.get(&topic_id)?.pointers.get(&partition)
+    }
+
+    /// Returns the folders to delete. `swept_ms` is the time of the first deletion in milliseconds since 1970, or -1 before it.
+    pub fn deletions(&self) -> impl Iterator<Item = &TierDeletionRecord> {
+        self.deletions.values()
+    }
+
+    /// Returns one of the [deletions](Tiers::deletions).
+    pub fn deletion(&self, topic_id: Uuid, generation: i64) -> Option<&TierDeletionRecord> {
+        self.deletions.get(&(topic_id, generation))
+    }
+
+    pub(crate) fn apply(
+        &mut self,
+        record: &MetadataRecord,
+        topics: &Topics,
+        delta: &mut Delta,
+    ) -> Result<(), ApplyError> {
+        let unknown = |topic_id| ApplyError::UnknownTopic { record: record.name(), topic_id };
+        match record {
+            MetadataRecord::TierId(new) => self.id = Some(new.tier_id),
+            &MetadataRecord::TierTopic(TierTopicRecord { topic_id, generation, is_tiered }) => {
+                let partitions = topics.by_id(topic_id).ok_or(unknown(topic_id))?.partitions();
+                delta.tiers_changed.entry(topic_id).or_default().extend(partitions.map(|(number, _)| number));
+                // A repetition must not delete the folder in use.
+                if !is_tiered || self.generation(topic_id) != Some(generation) {
+                    self.remove_topic(topic_id);
+                    self.topics.insert_mut(topic_id, TopicTier { generation, is_tiered, pointers: Default::default() });
+                }
+            }
+            MetadataRecord::TierPointer(new) => {
+                let topic = self.topics.get_mut(&new.topic_id).filter(|topic| topic.is_tiered);
+                topic.ok_or(unknown(new.topic_id))?.pointers.insert_mut(new.partition, new.pointer.clone());
+                delta.tiers_changed.entry(new.topic_id).or_default().insert(new.partition);
+            }
+            MetadataRecord::TierDeletion(old) if old.is_complete => {
+                self.deletions.remove_mut(&(old.topic_id, old.generation));
+            }
+            MetadataRecord::TierDeletion(new) => self.deletions.insert_mut((new.topic_id, new.generation), new.clone()),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Drops the pointers of a topic, and adds the deletion of its folder.
+    pub(crate) fn remove_topic(&mut self, topic_id: Uuid) {
+        if let Some(generation) = self.generation(topic_id) {
+            let deletion = TierDeletionRecord { topic_id, generation, ..Default::default() };
+            self.deletions.insert_mut((topic_id, generation), deletion);
+        }
+        self.topics.remove_mut(&topic_id);
+    }
+
+    pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
+        let topics = self.topics.iter().flat_map(|(&topic_id, topic)| {
+            let first = TierTopicRecord { topic_id, generation: topic.generation, is_tiered: topic.is_tiered };
+            let pointers = topic.pointers.iter().map(move |(&partition, pointer)| {
+                MetadataRecord::from(TierPointerRecord { topic_id, partition, pointer: pointer.clone() })
+            });
+            std::iter::once(first.into()).chain(pointers)
+        });
+        let id = self.id.map(|tier_id| MetadataRecord::from(TierIdRecord { tier_id }));
+        id.into_iter().chain(topics).chain(self.deletions().cloned().map(MetadataRecord::from))
+    }
+}

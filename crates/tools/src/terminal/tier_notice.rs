@@ -1,0 +1,26 @@
+//! Tells the operator that a change of a topic has raised the feature of tiered storage.
+
+use client::Cluster;
+use config::keys::topic::REMOTE_STORAGE_ENABLE;
+use metadata::TIER_VERSION;
+
+/// Whether these settings of a topic would raise the feature. Sends a request only if they enable tiering.
+pub(crate) async fn is_first<'a>(cluster: &mut Cluster, mut configs: impl Iterator<Item = (&'a str, &'a str)>) -> bool {
+    configs.any(|(name, value)| name == REMOTE_STORAGE_ENABLE.name && value.trim().eq_ignore_ascii_case("true"))
+        && !is_raised(cluster).await
+}
+
+/// Prints the notice after the change. Apache Kafka has tiered topics without the feature.
+pub(crate) async fn print(cluster: &mut Cluster, was_first: bool) {
+    if was_first && is_raised(cluster).await {
+        super::failure::say(format_args!(
+            "This first tiered topic has raised the feature {TIER_VERSION}. Apache Kafka nodes can join only after you disable \
+             it: see docs/tiering.md."
+        ));
+    }
+}
+
+async fn is_raised(cluster: &mut Cluster) -> bool {
+    let features = cluster.describe_features().await.unwrap_or_default().features;
+    features.iter().any(|feature| feature.name == TIER_VERSION && feature.level > 0)
+}
