@@ -44,6 +44,7 @@ LONG_LAYOUTS = {
     "recovery, rehearsal": Layout([recovery.rehearsal], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
     "recovery, damage": Layout([recovery.damage], SINGLE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
     "recovery, second loss": Layout([recovery.second_loss], [BROKER, CONTROLLER]),
+    "recovery, default store": Layout([recovery.default_store], SINGLE),
     "recovery, way back": Layout([recovery.way_back], [BROKER, BROKER, CONTROLLER]),
     "downloads": Layout([downloads.damage, downloads.removed, downloads.lag, downloads.crowd], SINGLE),
     "downloads, slow": Layout([downloads.slow_tools, downloads.dead_letters], SINGLE, SeaweedFs),

@@ -1,6 +1,8 @@
 //! The special values and the limits of the messages in `schemas/erasure.txt`.
 
-use crate::messages::{EraseRecordsRequest, ErasureEntry, ErasurePlace};
+use crate::messages::{
+    EraseRecordsRequest, ErasureEntry, ErasurePlace, ErasureRecord, MetadataRecord, RestoreTierRequest,
+};
 use crate::records::UNSEEN;
 
 impl ErasureEntry {
@@ -20,6 +22,8 @@ impl EraseRecordsRequest {
 impl ErasurePlace {
     /// The `node_id` of the lake's table.
     pub const TABLE: i32 = -1;
+    /// The `node_id` of the tier. The leaders confirm its `pending_partitions`, and then one broker confirms the place.
+    pub const TIER: i32 = -2;
 
     /// The `state` of a place that can still have the records.
     pub const PENDING: i8 = 0;
@@ -41,5 +45,15 @@ impl ErasurePlace {
     /// Whether a lake with this `--location` has confirmed.
     pub fn is_confirmed_at(&self, location: &str) -> bool {
         self.confirmed_locations.contains(&ErasurePlace::location_hash(location))
+    }
+}
+
+impl RestoreTierRequest {
+    /// Decodes the field `erasure`, which is empty or has the value of a metadata record.
+    pub fn erasure(&self) -> Option<ErasureRecord> {
+        match crate::metadata_record::decode(&self.erasure) {
+            Ok(MetadataRecord::Erasure(record)) => Some(record),
+            _ => None,
+        }
     }
 }

@@ -1,21 +1,26 @@
-//! `yeoul storage`: manages the log directories of a stopped broker. Replaces `kafka-storage`.
+//! `yeoul storage`: manages the log directories of a stopped broker, and restores a cluster. Replaces `kafka-storage`.
 
+mod download;
 mod format;
 mod info;
 mod initial_voters;
+mod objects;
 mod recover;
 mod recover_quorum;
+mod restore;
 mod scram;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use ::config::BrokerConfig;
+use ::config::keys::client::DEFAULT_API_TIMEOUT_MS;
+use ::config::{BrokerConfig, Properties};
 use clap::{Args, Subcommand};
+use client::{ClientOptions, Cluster, REPORT_CLIENT_ID};
 use host::Host;
 
 use super::HELP;
-use crate::connection::{read_properties, resolve_references};
+use crate::connection::{Brokers, DEFAULT_BROKER, Settings, read_properties, resolve_references};
 use crate::feature_levels;
 use crate::java::uuid::random_uuid;
 use crate::terminal::failure::Failure;
@@ -56,6 +61,10 @@ enum Action {
     Recover(recover::RecoverArgs),
     /// Make this node the only voter, after half or more of the controllers have lost their metadata log for good
     RecoverQuorum(recover_quorum::RecoverQuorumArgs),
+    /// Fill a new cluster from the tier of a lost one
+    Restore(restore::RestoreArgs),
+    /// Copy the tiered records into the log directories of a stopped broker, for the way back to Apache Kafka
+    Download(download::DownloadArgs),
 }
 
 /// The properties file of a node.
@@ -112,19 +121,35 @@ pub fn run(args: StorageArgs) -> Result<(), Failure> {
             Ok(write!(out, "{}", feature_levels::dependencies(&feature, form.output)?)?)
         }
         Action::RecoverQuorum(args) => recover_quorum::run(&Host::real(), &args, &mut out),
+        Action::Restore(args) => restore::run(&Host::real(), &args, &mut out),
+        Action::Download(args) => download::run(&Host::real(), &args, &mut out),
         Action::Recover(args) => recover::run(&Host::real(), &args, &mut out),
     }
 }
 
 /// Reads the settings of a node. The error has a line for each invalid setting.
 fn read_config(file: &Path) -> Result<BrokerConfig, Failure> {
-    let properties = resolve_references(&read_properties(file)?).map_err(Failure::Failed)?;
+    config_of(&read_properties(file)?)
+}
+
+fn config_of(properties: &Properties) -> Result<BrokerConfig, Failure> {
+    let properties = resolve_references(properties).map_err(Failure::Failed)?;
     let (config, notices) = BrokerConfig::of_stopped_node(&properties).map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(|error| properties.located(&error.to_string())).collect();
         Failure::Failed(lines.join("\n"))
     })?;
     notices.iter().for_each(|notice| tracing::debug!(?notice, "setting"));
     Ok(config)
+}
+
+/// Connects with the client id for which brokers list Yeoul's own requests.
+async fn connect(brokers: &Brokers) -> Result<Cluster, Failure> {
+    let options =
+        Settings::read(brokers.command_config.as_deref(), &[])?.client(REPORT_CLIENT_ID, DEFAULT_API_TIMEOUT_MS)?;
+    // The command line adds the default address only if all subcommands connect.
+    let servers =
+        if brokers.bootstrap_server.is_empty() { &[DEFAULT_BROKER.to_owned()] } else { &brokers.bootstrap_server[..] };
+    crate::connection::connect(servers, ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..options }).await
 }
 
 /// Returns the log directories of a node, including the directory of the metadata log.

@@ -319,7 +319,10 @@ impl Cluster {
     }
 
     /// Sends a request to the coordinator of a group. Retries while the response has a retriable error code.
-    pub(super) async fn call_group_coordinator<R: Request>(
+    ///
+    /// # Errors
+    /// If no coordinator responds within the time for retries. The caller must check the error code of the response.
+    pub async fn call_group_coordinator<R: Request>(
         &mut self,
         group_id: &str,
         request: &R,

@@ -59,6 +59,7 @@ const TABLE: &[(ApiKey, Describe)] = &[
     row::<m::AlterShareGroupOffsetsRequest>(),
     row::<m::DeleteShareGroupOffsetsRequest>(),
     row::<m::UnregisterControllerRequest>(),
+    row::<m::RestoreTierRequest>(),
     row::<m::EraseRecordsRequest>(),
     row::<m::ConfirmErasureRequest>(),
 ];

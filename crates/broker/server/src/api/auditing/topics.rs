@@ -8,7 +8,8 @@ use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{
     ConfirmErasureRequest, ConfirmErasureResponse, CreatePartitionsRequest, CreatePartitionsResponse,
     CreateTopicsRequest, CreateTopicsResponse, DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest,
-    DeleteTopicsResponse, EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasurePlace,
+    DeleteTopicsResponse, EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasurePlace, RestoreTierRequest,
+    RestoreTierResponse,
 };
 use protocol::{ErrorCode, Uuid};
 
@@ -88,6 +89,23 @@ impl Audited for DeleteRecordsRequest {
                 entries.add(partition(&topic.name, index), change, results.of((&topic.name, index)));
             }
         }
+    }
+}
+
+impl Audited for RestoreTierRequest {
+    fn describe(&self, response: &RestoreTierResponse, _: &Before, entries: &mut Entries<'_>) {
+        // The command validates first, so a denied attempt never gets further.
+        if self.validate_only && response.error_code != ErrorCode::ClusterAuthorizationFailed.code() {
+            return;
+        }
+        let erasure = self.erasure();
+        let name = erasure.as_ref().map_or(&self.topic_name, |it| &it.topic_name);
+        let resource = if name.is_empty() { Resource::Cluster } else { Resource::Topic { name: cut(name) } };
+        let change = Change::Restore {
+            backup: self.backup_id.to_string(),
+            erasure: erasure.map(|it| it.erasure_id.to_string()),
+        };
+        entries.add(resource, change, Some(response.error_code));
     }
 }
 

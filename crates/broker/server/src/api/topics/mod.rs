@@ -12,3 +12,4 @@ mod describe_topic_partitions;
 mod elect_leaders;
 mod list_partition_reassignments;
 mod metadata;
+mod restore_tier;

@@ -29,7 +29,9 @@ impl ProducerIds {
 
     async fn take(&self, broker: &Broker) -> Result<i64, ErrorCode> {
         let mut block = self.block.lock().await;
-        if block.is_empty() {
+        // After a restore, the ids of an earlier block can be those of the lost cluster's producers.
+        let later_ids = broker.node.quorum.image().image.producer_ids.next_producer_id.saturating_sub(block.end);
+        if block.is_empty() || later_ids > controller::RESTORED_PRODUCER_ID_STEP / 2 {
             *block = allocate(broker).await?;
         }
         block.next().ok_or(ErrorCode::UnknownServerError)

@@ -149,6 +149,7 @@ pub enum Change {
     ConfirmTable { id: String, location: String },
     SkipTable { id: String, location: String },
     CompleteErasure { id: String },
+    Restore { backup: String, erasure: Option<String> },
     AlterSettings { settings: Vec<Setting> },
     ReplaceSettings { settings: Vec<Setting> },
     CreateAcl,

@@ -1,0 +1,80 @@
+//! RestoreTier: Yeoul's own API for `yeoul storage restore`. The broker checks the store, because a controller may have none.
+
+use authorizer::checks::restore_tier;
+use futures::{StreamExt, TryStreamExt, stream};
+use protocol::ErrorCode;
+use protocol::messages::{RestoreTierRequest, RestoreTierResponse};
+use store::StoreError;
+use tier::{Folder, ManifestName};
+
+use crate::Broker;
+use crate::api::Call;
+use crate::api::forwarding::{Forwardable, forward_change};
+use crate::api::guards::Guard;
+use crate::node::{ChangeError, Node};
+use crate::security::access::Access;
+
+const PARALLEL_CHECKS: usize = 16;
+
+impl Guard for RestoreTierRequest {
+    fn denial(&self, access: &Access, call: &Call) -> Option<RestoreTierResponse> {
+        let error = access.check_cluster(restore_tier::CLUSTER).err()?;
+        Some(self.refused(call.version, error, Some("A restore needs the permission Alter on the cluster.".to_owned())))
+    }
+}
+
+impl Forwardable for RestoreTierRequest {
+    async fn decide(&self, broker: &Broker, _: &Call) -> Result<RestoreTierResponse, ChangeError> {
+        let node = &broker.node;
+        Ok(match checked(self, node).await {
+            Ok(request) => {
+                with_store(node.change(|context, _| controller::restore_tier(context, &request)).await?, node)
+            }
+            Err(refusal) => refusal,
+        })
+    }
+
+    async fn delegate(&self, broker: &Broker, call: &Call) -> RestoreTierResponse {
+        match checked(self, &broker.node).await {
+            Ok(request) => with_store(forward_change(&request, broker, call).await, &broker.node),
+            Err(refusal) => refusal,
+        }
+    }
+
+    fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> RestoreTierResponse {
+        RestoreTierResponse { error_code: error.code(), error_message, ..Default::default() }
+    }
+}
+
+fn with_store(response: RestoreTierResponse, node: &Node) -> RestoreTierResponse {
+    let url = node.config().tier.url.as_deref().map(store::printable).unwrap_or_default();
+    RestoreTierResponse { cluster_id: node.cluster_id.clone(), url, ..response }
+}
+
+/// Returns the request for the controller, or the refusal.
+async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTierRequest, RestoreTierResponse> {
+    let image = &node.quorum.image().image;
+    if image.cluster.has_tier_store(node.id) && image.topics.by_id(request.topic_id).is_none() {
+        let generation = controller::restored_generation(image.tiers.id().unwrap_or_default());
+        find_manifests(request, node, generation).await.map_err(|error| {
+            let hint = "Run the command on a broker's machine, or name the cluster's store with --to-config.";
+            let message = format!("Broker {} does not see the copy: {error}. {hint}", node.id);
+            request.refused(0, ErrorCode::ResourceNotFound, Some(message))
+        })?;
+    }
+    Ok(controller::without_shared_defaults(request, &node.config()))
+}
+
+/// The command stores each manifest after its objects, under a random name.
+async fn find_manifests(request: &RestoreTierRequest, node: &Node, generation: i64) -> Result<(), StoreError> {
+    let find = |number: usize| async move {
+        let manifest = &request.partitions[number].pointer.manifest;
+        if manifest.is_empty() {
+            return Ok(());
+        }
+        let name = ManifestName::parse(manifest).ok_or_else(|| StoreError::NotFound("with such a name".to_owned()))?;
+        let key = Folder::new(&node.cluster_id, request.topic_id, generation, number as i32).key(name);
+        node.tier_store()?.get_range(&key, 0..1).await.map(drop)
+    };
+    stream::iter(0..request.partitions.len()).map(find).buffered(PARALLEL_CHECKS).try_collect().await
+}

@@ -1,0 +1,142 @@
+//! RestoreTier: creates the topics of a lost cluster, after `yeoul storage restore` has copied their objects.
+
+use config::{BrokerConfig, Overrides, describe_topic, validate_topic_configs};
+use metadata::{Image, Partition, ProducerIds};
+use protocol::messages::{
+    MetadataRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition, TierPointerRecord,
+    TierTopicRecord, TopicRecord,
+};
+use protocol::{ErrorCode, Uuid};
+
+use crate::create_topics::{PARTITIONS_MAX, config_record};
+use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
+use crate::placement::{new_partition, place_replicas};
+use crate::topic_name::{check_collision, validate_topic_name};
+use crate::{Context, Decision, Refusal, coordinator_topics, erasures, tiers};
+
+/// More producer ids than the lost cluster can have given out after its last backup.
+pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
+/// Higher numbers would leave no room for new ones.
+const ID_OR_OFFSET_MAX: i64 = i64::MAX / 2;
+
+/// Returns the generation of all restored topics of a cluster. So its folders differ from those of a lost cluster with the same id.
+pub fn restored_generation(tier_id: Uuid) -> i64 {
+    (u128::from_be_bytes(tier_id.0) % (1 << 52)) as i64 + (1 << 32)
+}
+
+/// Drops the lost cluster's defaults that this broker shares. The others become settings of the topic.
+pub fn without_shared_defaults(request: &RestoreTierRequest, config: &BrokerConfig) -> RestoreTierRequest {
+    let (mut request, defaults) = (request.clone(), describe_topic(config, &Overrides::new()));
+    request.settings.retain(|it| {
+        !(it.is_inherited && defaults.iter().any(|own| own.name == it.name && own.value.as_ref() == Some(&it.value)))
+    });
+    request.settings.iter_mut().for_each(|it| it.is_inherited = false);
+    request
+}
+
+/// Decides RestoreTier. A repeated request succeeds without records. A request has one of three kinds:
+/// - With a topic, it creates that topic with its old id and its pointers.
+/// - With an erasure, it imports that erasure.
+/// - With neither, it raises the feature and the next producer id. This kind comes first.
+///
+/// The reply has the tier id from before the request.
+pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> Decision<RestoreTierResponse> {
+    let image = context.image;
+    let tier_id = image.tiers.id().unwrap_or_default();
+    let brokers = image.cluster.brokers().filter(|it| image.cluster.accepts_replicas(it.broker_id)).count();
+    let reply = RestoreTierResponse {
+        tier_id,
+        generation: restored_generation(tier_id),
+        was_restored: image.topics.by_name(&request.topic_name).is_some_and(|it| it.id == request.topic_id),
+        replication_factor: request.replication_factor.min(brokers.try_into().unwrap_or(i16::MAX)).max(1),
+        ..Default::default()
+    };
+    let decided = tiers::check_nodes(context).and_then(|()| match (&*request.topic_name, request.erasure()) {
+        ("", None) if request.erasure.is_empty() => prepare(context, request.next_producer_id),
+        _ if tier_id.is_zero() => invalid("The restore was not prepared."),
+        ("", Some(erasure)) => erasures::import(context, &erasure),
+        (_, None) if reply.was_restored => Ok(Vec::new()),
+        (_, None) => create(context, request, &reply),
+        _ => invalid("A request restores one topic or one erasure."),
+    });
+    match decided {
+        Ok(_) if request.validate_only => Decision::unchanged(reply),
+        Ok(records) => Decision { records, reply },
+        Err(Refusal { error, message }) => {
+            Decision::unchanged(RestoreTierResponse { error_code: error.code(), error_message: Some(message), ..reply })
+        }
+    }
+}
+
+fn invalid<T>(message: &str) -> Result<T, Refusal> {
+    Err(Refusal::new(ErrorCode::InvalidRequest, message))
+}
+
+fn prepare(context: &mut Context<'_>, lost_producer_id: i64) -> Result<Vec<MetadataRecord>, Refusal> {
+    if !(0..ID_OR_OFFSET_MAX).contains(&lost_producer_id) {
+        return invalid("The next producer id is out of range.");
+    }
+    let ProducerIds { broker_id, broker_epoch, next_producer_id: own } = context.image.producer_ids;
+    let next_producer_id = lost_producer_id + RESTORED_PRODUCER_ID_STEP;
+    let mut records = tiers::raise_feature(context);
+    records.extend(
+        (own < next_producer_id).then(|| ProducerIdsRecord { broker_id, broker_epoch, next_producer_id }.into()),
+    );
+    Ok(records)
+}
+
+fn create(
+    context: &mut Context<'_>,
+    request: &RestoreTierRequest,
+    reply: &RestoreTierResponse,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    let (image, name, topic_id) = (context.image, &request.topic_name, request.topic_id);
+    check_identity(image, name, topic_id)?;
+    if !(1..=PARTITIONS_MAX).contains(&request.partitions.len()) || !request.partitions.iter().all(is_valid) {
+        return invalid("The number of partitions, an offset or a leader epoch is out of range.");
+    }
+    let settings: Overrides = request.settings.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+    validate_topic_configs(context.config, &settings).map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
+    let is_tiered = tiers::switch(context, name, &settings)? == Some(true);
+    let placed = place_replicas(context, request.partitions.len(), reply.replication_factor)?;
+    let partitions = placed.into_iter().zip(&request.partitions).filter_map(|(replicas, restored)| {
+        Some(Partition { leader_epoch: restored.leader_epoch, ..new_partition(image, replicas)? })
+    });
+    let mut partitions: Vec<_> = partitions.collect();
+    set_initial_elrs(image, &mut partitions, initial_min_insync_replicas(context, &settings));
+    let mut records: Vec<MetadataRecord> = vec![TopicRecord { name: name.clone(), topic_id }.into()];
+    records.extend(settings.into_iter().map(|(key, value)| config_record(name, key, value)));
+    records.extend((0..).zip(&partitions).map(|(number, it)| it.to_record(topic_id, number).into()));
+    // An untiered topic needs the generation too. Otherwise it could later take a folder of the lost cluster.
+    records.push(TierTopicRecord { topic_id, generation: reply.generation, is_tiered }.into());
+    let pointers = (0..).zip(&request.partitions).filter(|_| is_tiered);
+    records.extend(
+        pointers.map(|(partition, it)| TierPointerRecord { topic_id, partition, pointer: it.pointer.clone() }.into()),
+    );
+    Ok(records)
+}
+
+fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), Refusal> {
+    validate_topic_name(name)?;
+    if coordinator_topics::is_internal(name) || [Uuid::ZERO, Uuid::METADATA_TOPIC_ID].contains(&topic_id) {
+        return invalid("An internal topic cannot be restored.");
+    }
+    if image.topics.by_name(name).or(image.topics.by_id(topic_id)).is_some() {
+        let message =
+            "Another topic has this name or id. Stop the clients that create it, delete it, and repeat the restore.";
+        return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
+    }
+    if image.tiers.deletions().any(|it| it.topic_id == topic_id) {
+        return invalid(
+            "The topic was restored and then deleted. The brokers delete its folder for an hour, so try again later.",
+        );
+    }
+    check_collision(name, &image.topics)
+}
+
+fn is_valid(RestoredPartition { leader_epoch, pointer }: &RestoredPartition) -> bool {
+    (0..i32::MAX / 2).contains(leader_epoch)
+        && pointer.last_epoch < *leader_epoch
+        && [0, pointer.start, pointer.end, ID_OR_OFFSET_MAX].is_sorted()
+        && pointer.bytes >= 0
+}

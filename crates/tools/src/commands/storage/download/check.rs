@@ -1,0 +1,73 @@
+//! `yeoul storage download --check`: asks each replica of each tiered topic whether it still needs the tier.
+
+use std::io::Write;
+
+use client::{ClientError, Cluster};
+use config::keys::topic::{REMOTE_LOG_COPY_DISABLE, REMOTE_STORAGE_ENABLE};
+use protocol::ErrorCode;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
+use serde_json::json;
+
+use super::stop_of_uploads;
+use crate::terminal::failure::Failure;
+use crate::terminal::table::{Form, Table};
+
+/// With this replica id, followers answer ListOffsets too.
+const DEBUGGING_REPLICA: i32 = -2;
+const EARLIEST: i64 = -2;
+const EARLIEST_LOCAL: i64 = -4;
+
+pub(super) async fn run(mut cluster: Cluster, form: Form, out: &mut impl Write) -> Result<(), Failure> {
+    let topics = cluster.topics().await?;
+    let names: Vec<String> = topics.iter().map(|topic| topic.name.clone().unwrap_or_default()).collect();
+    let settings = cluster.topic_configs(&names).await?;
+    let (mut table, mut is_complete) = (Table::new(&["Topic", "Partition", "Broker", "OffsetsOnlyInTier"]), true);
+    for ((topic, name), settings) in topics.iter().zip(&names).zip(settings) {
+        let is_on = |key| settings.iter().any(|it| it.name == key && it.value.as_deref() == Some("true"));
+        if !is_on(REMOTE_STORAGE_ENABLE.name) {
+            continue;
+        }
+        if !is_on(REMOTE_LOG_COPY_DISABLE.name) {
+            return Err(Failure::Failed(format!("topic `{name}` still uploads. Run {}", stop_of_uploads(name))));
+        }
+        let replicas = topic
+            .partitions
+            .iter()
+            .flat_map(|it| it.replica_nodes.iter().map(|id| (it.partition_index, it.leader_id, *id)));
+        for (partition, leader, broker) in replicas {
+            let lacking = lacking_offsets(&mut cluster, name, partition, leader, broker).await.map_err(|error| {
+                Failure::Failed(format!("cannot check {name}-{partition} on broker {broker}, which must run: {error}"))
+            })?;
+            is_complete &= lacking == 0;
+            table.add([json!(name), json!(partition), json!(broker), json!(lacking)]);
+        }
+    }
+    write!(out, "{}", table.show(form.output))?;
+    match is_complete {
+        true => Ok(form.remark("Each replica has all its records. You can switch tiering off.")?),
+        false => Err(Failure::failed(
+            "some brokers still need the tier. Stop each of them, and run `yeoul storage download --config FILE` there",
+        )),
+    }
+}
+
+async fn lacking_offsets(
+    cluster: &mut Cluster,
+    topic: &str,
+    partition: i32,
+    leader: i32,
+    broker: i32,
+) -> Result<i64, ClientError> {
+    let mut offset = async |node, timestamp| {
+        let partitions = vec![ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() }];
+        let topics = vec![ListOffsetsTopic { name: topic.to_owned(), partitions }];
+        let request = ListOffsetsRequest { replica_id: DEBUGGING_REPLICA, topics, ..Default::default() };
+        let found =
+            cluster.node(node).await?.call(&request).await?.topics.into_iter().flat_map(|it| it.partitions).next();
+        match found.map_or((ErrorCode::UnknownServerError, -1), |it| (it.error_code.into(), it.offset)) {
+            (ErrorCode::None, offset) => Ok(offset),
+            (code, _) => Err(ClientError::Refused { code, message: None }),
+        }
+    };
+    Ok(offset(broker, EARLIEST_LOCAL).await?.saturating_sub(offset(leader, EARLIEST).await?).max(0))
+}

@@ -1,0 +1,99 @@
+//! Verified reads from a tier, for `restore` and `download`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt, stream};
+use metadata::Image;
+use protocol::messages::TierChunk;
+use protocol::records::{BatchHeader, Batches, ErasedRecords};
+use protocol::{Message, Uuid};
+use store::{Store, StoreError};
+
+use crate::terminal::failure::Failure;
+
+/// The requests in flight for one object, which hide the latency of a bucket.
+pub(super) const READS_AHEAD: usize = 4;
+/// The broker's limit for a decompressed batch.
+const INFLATED_BYTES_MAX: usize = 256 << 20;
+
+/// Why an object cannot be used.
+#[derive(Debug)]
+pub(super) enum Fault {
+    /// It is missing or damaged.
+    Damage(String),
+    /// A store has failed, so the object may be intact.
+    Store(StoreError),
+}
+
+impl Fault {
+    pub(super) fn damage(key: &str, error: impl std::fmt::Display) -> Fault {
+        Fault::Damage(format!("`{key}` is damaged: {error}"))
+    }
+}
+
+impl From<StoreError> for Fault {
+    fn from(error: StoreError) -> Fault {
+        match error {
+            StoreError::NotFound(key) => Fault::Damage(format!("`{key}` is missing")),
+            error => Fault::Store(error),
+        }
+    }
+}
+
+impl From<Fault> for Failure {
+    fn from(fault: Fault) -> Failure {
+        match fault {
+            Fault::Damage(reason) => Failure::Failed(reason),
+            Fault::Store(error) => error.into(),
+        }
+    }
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Failure {
+        Failure::failed(error)
+    }
+}
+
+/// Returns `None` after it has noted a damage. Only a failed store stays an error.
+pub(super) fn unless_damaged<T>(result: Result<T, Fault>, damage: &mut Vec<String>) -> Result<Option<T>, Fault> {
+    let Err(Fault::Damage(reason)) = result else { return result.map(Some) };
+    damage.push(reason);
+    Ok(None)
+}
+
+pub(super) async fn load<M: Message>(store: &dyn Store, key: &str) -> Result<M, Fault> {
+    tier::unseal(store.get(key).await?).map_err(|error| Fault::damage(key, error))
+}
+
+/// Returns the chunks of an object in order. Each request has its own task, so that it does not time out while the caller writes.
+pub(super) fn read_chunks(
+    store: &Arc<dyn Store>,
+    key: &str,
+    chunks: &[TierChunk],
+) -> impl Stream<Item = Result<Bytes, Fault>> {
+    let reads = chunks.iter().cloned().map(move |chunk| {
+        let (store, key, start) = (Arc::clone(store), key.to_owned(), chunk.position as u64);
+        tokio::spawn(async move {
+            let bytes = store.get_range(&key, start..start.saturating_add(chunk.bytes as u64)).await?;
+            tier::verify_chunk(&chunk, &bytes).map(|()| bytes).map_err(|error| Fault::damage(&key, error))
+        })
+    });
+    let reads = stream::iter(reads).buffered(READS_AHEAD);
+    reads.map(|read| read.unwrap_or_else(|error| Err(StoreError::Failed(error.to_string()).into())))
+}
+
+pub(super) fn erased_records(image: &Image, topic_id: Uuid, partition: i32) -> ErasedRecords {
+    let erasures = image.erasures.iter().filter(|it| it.request.topic_id == topic_id);
+    ErasedRecords::new(topic_id, erasures.flat_map(|it| &it.request.entries).filter(|it| it.partition == partition))
+}
+
+/// Splits the bytes of the object `key` into batches, without the erased records.
+pub(super) fn batches(key: &str, bytes: &Bytes, erased: &ErasedRecords) -> Result<Vec<(BatchHeader, Bytes)>, Fault> {
+    let filter = |(header, batch)| match erased.erase(batch, INFLATED_BYTES_MAX)? {
+        Some(rest) => Ok((BatchHeader::parse(&rest)?, rest)),
+        None => Ok((header, bytes.slice_ref(batch))),
+    };
+    Batches::new(bytes).map(|batch| batch.and_then(filter).map_err(|error| Fault::damage(key, error))).collect()
+}

@@ -1,0 +1,241 @@
+//! `yeoul storage restore`: fills a new cluster from the tier of a lost one.
+//!
+//! 1. `source` finds the backup of the metadata. The new cluster names its store (`target`), and gets the cluster-wide settings.
+//! 2. `partition` copies the objects of each partition, and `pieces` joins its newest records. Then one request creates the topic.
+//! 3. When the leaders answer, the groups get their offsets. The ACLs come last, because they can lock this command out.
+//!
+//! Each step leaves a receipt in the new store, so that a repetition undoes nothing that has happened since.
+
+mod partition;
+mod pieces;
+mod report;
+mod source;
+mod target;
+
+use std::cell::{Cell, RefCell};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use futures::future::try_join_all;
+use futures::{StreamExt, stream};
+use host::Host;
+use metadata::Topic;
+use protocol::messages::{RestoreTierRequest, RestoredPartition};
+use tokio::sync::Semaphore;
+
+use self::report::{PartitionEnd, Report};
+use self::source::Source;
+use self::target::Target;
+use super::connect;
+use crate::commands::HELP;
+use crate::connection::{Brokers, block_on, read_properties, resolve_references};
+use crate::terminal::failure::Failure;
+use crate::terminal::progress::{Work, waiting};
+use crate::terminal::table::Form;
+use crate::terminal::units::size;
+
+const EXAMPLES: &str = "\
+  yeoul storage restore --from s3://bucket/yeoul --dry-run
+  yeoul storage restore --from s3://bucket/yeoul --bootstrap-server 127.0.0.1:9092";
+
+/// Each copy holds up to about 50 MiB.
+const PARALLEL_COPIES: usize = 8;
+
+/// The arguments of `storage restore`.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = EXAMPLES)]
+pub struct RestoreArgs {
+    /// The `rsm.config.url` of the lost cluster. The command only reads there
+    #[arg(long, value_name = "URL")]
+    from: String,
+    /// Read and verify everything, but write nothing. Needs no cluster
+    #[arg(long)]
+    dry_run: bool,
+    /// The id of the backup or of its cluster, if the store has several
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    backup: Option<String>,
+    /// Properties file with the `rsm.config.*` settings for --from, such as credentials [default: the environment]
+    #[arg(long, value_name = "FILE")]
+    from_config: Option<PathBuf>,
+    /// The same for the new cluster's store. Its `rsm.config.url` replaces the one that the cluster reports [default: as for --from]
+    #[arg(long, value_name = "FILE")]
+    to_config: Option<PathBuf>,
+    /// If objects are damaged or missing, restore the longest intact range of their partition
+    #[arg(long)]
+    accept_loss: bool,
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+struct Restore<'a> {
+    host: &'a Host,
+    source: Source,
+    /// `None` in a dry run.
+    target: Option<Target>,
+    accepts_loss: bool,
+    copies: Semaphore,
+    read_bytes: Cell<u64>,
+    report: RefCell<Report>,
+}
+
+/// Restores all that it can, and prints the report. Fails if the report has a problem.
+pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let report = block_on(async {
+        let (source, target) = waiting("looking for the backup", open(args)).await?;
+        let report = RefCell::new(Report::of(&source, target.is_some()));
+        let (copies, read_bytes) = (Semaphore::new(PARALLEL_COPIES), Cell::new(0));
+        let restore = Restore { host, source, target, accepts_loss: args.accept_loss, copies, read_bytes, report };
+        let topics = restore.source.topics().count();
+        let describe = || {
+            format!(
+                "{} of {topics} topics, {} verified",
+                restore.report.borrow().topics,
+                size(restore.read_bytes.get())
+            )
+        };
+        Work::new(describe()).follow(restore.all(args.form), describe).await?;
+        Ok(restore.report.into_inner())
+    })?;
+    report.print(args.form.output, out)
+}
+
+async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
+    let mut options = store_settings(args.from_config.as_deref())?;
+    options.retain(|(key, _)| key != "url");
+    let store = store::open_read_only(&args.from, &options)?;
+    if args.dry_run {
+        return Ok((Source::find(store, args, None).await?, None));
+    }
+    let cluster = connect(&args.brokers).await?;
+    let source = Source::find(store, args, Some(target::describe(&cluster).await?.tier_id)).await?;
+    let options = if args.to_config.is_some() { store_settings(args.to_config.as_deref())? } else { options };
+    let target = Target::prepare(cluster, &source, options).await?;
+    Ok((source, Some(target)))
+}
+
+/// Returns the `rsm.config.*` of a file, without that prefix.
+fn store_settings(file: Option<&Path>) -> Result<Vec<(String, String)>, Failure> {
+    let Some(file) = file else { return Ok(Vec::new()) };
+    let properties = resolve_references(&read_properties(file)?).map_err(Failure::Failed)?;
+    let setting = |(key, value): (&str, &str)| Some((key.strip_prefix("rsm.config.")?.into(), value.trim().into()));
+    Ok(properties.iter().filter_map(setting).collect())
+}
+
+impl Restore<'_> {
+    async fn all(&self, form: Form) -> Result<(), Failure> {
+        let Some(target) = &self.target else { return self.topics_and_groups().await };
+        if let Some(report) = target.receipt("report").await? {
+            self.report.replace(report);
+            return Ok(form.remark("This backup was restored before, so nothing has changed. The report was:")?);
+        }
+        let has_settings = self.once(target, "settings", target.restore_settings(&self.source.image)).await?;
+        self.topics_and_groups().await?;
+        let has_acls = self.once(target, "acls", target.restore_acls(&self.source.image)).await?;
+        self.report.borrow_mut().acls *= usize::from(has_acls);
+        let report = self.report.borrow().clone();
+        if has_settings && has_acls && report.problems.is_empty() {
+            target.store_receipt("report", &report).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a step unless it has a receipt. The step yields what stays missing. Returns whether it is complete.
+    async fn once(
+        &self,
+        target: &Target,
+        name: &str,
+        step: impl Future<Output = Result<Vec<String>, Failure>>,
+    ) -> Result<bool, Failure> {
+        if target.receipt::<bool>(name).await?.is_some() {
+            return Ok(true);
+        }
+        let missing = step.await?;
+        if missing.is_empty() {
+            return target.store_receipt(name, &true).await.map(|()| true);
+        }
+        self.report.borrow_mut().missing.extend(missing);
+        Ok(false)
+    }
+
+    async fn topics_and_groups(&self) -> Result<(), Failure> {
+        // The offsets are read first, so that those of a live source are not ahead of the records.
+        let (groups, damage) = self.source.groups().await?;
+        self.note_damage(self.source.damage.iter().cloned().chain(damage));
+        let restore = async |topic: &Topic| match self.topic(topic).await {
+            Ok(ends) => self.report.borrow_mut().add_topic(&self.source, topic, ends),
+            Err(failure) => self.note_problem(format!("topic `{}`: {}", topic.name, failure.into_reason())),
+        };
+        stream::iter(self.source.topics()).for_each_concurrent(PARALLEL_COPIES, restore).await;
+        self.report.borrow_mut().partitions.sort();
+        for group in groups {
+            let group = self.report.borrow_mut().limit(group, &self.source.image);
+            match &self.target {
+                _ if group.offsets.is_empty() => {}
+                Some(target) if let Err(reason) = target.restore_group(&group).await => {
+                    self.note_problem(format!("group `{}`: {reason}. Its consumers must be stopped", group.group_id));
+                }
+                _ => self.report.borrow_mut().groups += 1,
+            }
+        }
+        Ok(())
+    }
+
+    async fn topic(&self, topic: &Topic) -> Result<Vec<PartitionEnd>, Failure> {
+        let Some(target) = &self.target else { return Ok(self.partitions(topic).await?.1) };
+        let (request, receipt) = (self.source.request(topic), topic.id.to_string());
+        let found = target.send(RestoreTierRequest { validate_only: true, ..request.clone() }).await?;
+        if found.replication_factor < request.replication_factor {
+            self.report.borrow_mut().missing.push(format!(
+                "replicas of topic `{}`: it had {}, and this cluster has room for {}",
+                topic.name, request.replication_factor, found.replication_factor
+            ));
+        }
+        if !found.was_restored {
+            let (partitions, ends) = self.partitions(topic).await?;
+            target.store_receipt(&receipt, &ends).await?;
+            let settings = source::limit_growth(request.settings, &ends);
+            target.send(RestoreTierRequest { partitions, settings, ..request }).await?;
+        }
+        let ends: Option<Vec<_>> = target.receipt(&receipt).await?;
+        let ends =
+            ends.ok_or_else(|| Failure::failed("the cluster already has this topic, but not from this backup"))?;
+        for erasure in self.source.erasures(topic) {
+            let erasure = protocol::metadata_record::encode(&erasure.into(), 0).map_err(Failure::failed)?;
+            target.send(RestoreTierRequest { erasure, ..Default::default() }).await?;
+        }
+        target.await_leaders(topic, &ends).await.map(|()| ends)
+    }
+
+    /// Copies the records of a topic. An untiered topic has no ends.
+    async fn partitions(&self, topic: &Topic) -> Result<(Vec<RestoredPartition>, Vec<PartitionEnd>), Failure> {
+        let Some(generation) = self.source.image.tiers.generation(topic.id) else {
+            return Ok((self.source.request(topic).partitions, Vec::new()));
+        };
+        let copies =
+            try_join_all(topic.partitions().map(|(number, _)| partition::copy(self, topic, generation, number)))
+                .await?;
+        for partition::Copied { end, damage, .. } in &copies {
+            self.note_damage(
+                damage.iter().map(|reason| format!("records of {}-{}: {reason}", end.topic, end.partition)),
+            );
+        }
+        if self.target.is_some() && !self.accepts_loss && copies.iter().any(|it| !it.damage.is_empty()) {
+            return Err(Failure::failed(
+                "it has damage, so it was not created. Repair the store, or add --accept-loss",
+            ));
+        }
+        Ok(copies.into_iter().map(|it| (it.partition, it.end)).unzip())
+    }
+
+    fn note_problem(&self, problem: String) {
+        self.report.borrow_mut().problems.push(problem);
+    }
+
+    fn note_damage(&self, damage: impl Iterator<Item = String>) {
+        let report = &mut *self.report.borrow_mut();
+        if self.accepts_loss { &mut report.missing } else { &mut report.problems }.extend(damage);
+    }
+}

@@ -1,0 +1,233 @@
+//! Copies the objects of one partition, and writes their new manifest. A dry run does the same without the writes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::TryStreamExt;
+use metadata::Topic;
+use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject, TierPiece, TierPointer};
+use protocol::records::ErasedRecords;
+use storage::files::producer_snapshot;
+use store::{Store, Upload};
+use tier::pieces::{self, PieceName};
+use tier::restore::{choose_manifest, end_of, longest_run};
+use tier::{Folder, ManifestName, ObjectBuilder, seal};
+
+use super::Restore;
+use super::report::PartitionEnd;
+use super::source::LEADER_EPOCH_STEP;
+use crate::commands::storage::objects::{Fault, batches, erased_records, load, read_chunks, unless_damaged};
+
+/// A live source deletes pieces and objects during the copy. Each attempt continues with a new listing.
+const ATTEMPTS_MAX: usize = 20;
+
+/// The sizes of the files by key.
+type Listing = BTreeMap<String, u64>;
+
+pub(super) struct Copied {
+    pub(super) partition: RestoredPartition,
+    pub(super) end: PartitionEnd,
+    pub(super) damage: Vec<String>,
+}
+
+pub(super) struct Copier<'a> {
+    pub(super) restore: &'a Restore<'a>,
+    pub(super) from: Folder,
+    to: Option<(&'a dyn Store, Folder)>,
+    pub(super) erased: ErasedRecords,
+    /// The files that an interrupted command has copied.
+    present: Listing,
+    /// The objects that this command has copied, by name.
+    copied: BTreeMap<String, TierObject>,
+    pub(super) damage: Vec<String>,
+}
+
+/// What one listing offers.
+pub(super) struct Plan {
+    /// The name of the new manifest. Its leader epoch is above all of the lost cluster.
+    pub(super) name: ManifestName,
+    pub(super) manifest: TierManifest,
+    pub(super) pieces: Vec<PieceName>,
+    pub(super) newest_piece: TierPiece,
+    /// The store must have the records up to this offset.
+    stored_end: i64,
+}
+
+pub(super) async fn copy(
+    restore: &Restore<'_>,
+    topic: &Topic,
+    generation: i64,
+    partition: i32,
+) -> Result<Copied, Fault> {
+    let (_permit, source) = (restore.copies.acquire().await, &restore.source);
+    let to = restore.target.as_ref().map(|it| (&*it.store, it.folder(topic.id, partition)));
+    let present = if let Some((store, folder)) = &to { list(*store, folder).await? } else { Listing::new() };
+    let from = Folder::new(&source.cluster_id, topic.id, generation, partition);
+    let erased = erased_records(&source.image, topic.id, partition);
+    let mut copier = Copier { restore, from, to, erased, present, copied: BTreeMap::new(), damage: Vec::new() };
+    let (mut listing, mut attempts) = (list(&*source.store, &copier.from).await?, 1..ATTEMPTS_MAX);
+    loop {
+        let copied = copier.attempt(&listing, topic, partition).await?;
+        if copied.damage.is_empty()
+            || attempts.next().is_none()
+            || std::mem::replace(&mut listing, list(&*source.store, &copier.from).await?) == listing
+        {
+            return Ok(copied);
+        }
+    }
+}
+
+async fn list(store: &dyn Store, folder: &Folder) -> Result<Listing, Fault> {
+    Ok(store.list(folder.as_str()).await?.into_iter().map(|it| (it.key, it.bytes)).collect())
+}
+
+fn has_object(listing: &Listing, folder: &Folder, object: &TierObject) -> bool {
+    listing.get(&folder.log_key(object)) == Some(&(object.bytes as u64))
+        && listing.contains_key(&folder.index_key(object))
+}
+
+impl Copier<'_> {
+    async fn attempt(&mut self, listing: &Listing, topic: &Topic, partition: i32) -> Result<Copied, Fault> {
+        let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
+        let mut plan = self.plan(listing, &known, topic.partition(partition).map_or(0, |it| it.leader_epoch)).await?;
+        self.copy_objects(listing, &mut plan).await?;
+        let end_offset = self.join_pieces(&mut plan).await?;
+        let Plan { name, manifest, stored_end, .. } = plan;
+        if end_offset < stored_end {
+            self.damage.push(format!("the records end at offset {end_offset}, but uploads had reached {stored_end}"));
+        }
+        let pointer = tier::manifests::pointer_to(&manifest, name, manifest.log_start_offset);
+        let mut end = PartitionEnd {
+            topic: topic.name.to_string(),
+            partition,
+            start_offset: pointer.start,
+            end_offset,
+            bytes: pointer.bytes,
+            last_upload_ms: Some(manifest.time_ms).filter(|ms| *ms > 0),
+            highest_lost_offset: None,
+        };
+        end.note_end(manifest.high_watermark.max(stored_end));
+        if let Some((store, folder)) = &self.to {
+            store.put(&folder.key(name), seal(&TierManifest { high_watermark: pointer.end, ..manifest })).await?;
+        }
+        let partition = RestoredPartition { leader_epoch: name.leader_epoch.saturating_add(1), pointer };
+        Ok(Copied { partition, end, damage: std::mem::take(&mut self.damage) })
+    }
+
+    async fn plan(&mut self, listing: &Listing, known: &TierPointer, known_epoch: i32) -> Result<Plan, Fault> {
+        let store = &*self.restore.source.store;
+        let mut pieces: Vec<_> = listing.keys().filter_map(|key| PieceName::parse(key)).collect();
+        let names: Vec<_> = listing.keys().filter_map(|key| ManifestName::parse(self.from.file(key)?)).collect();
+        let epochs = pieces.iter().map(|it| it.leader_epoch).chain(names.iter().map(|it| it.leader_epoch));
+        let numbers = listing.keys().filter_map(|key| tier::number_of(self.from.file(key)?));
+        let name = ManifestName {
+            number: numbers.fold(0, u64::max).saturating_add(1),
+            leader_epoch: epochs.fold(known_epoch, i32::max).saturating_add(LEADER_EPOCH_STEP),
+            random: self.restore.host.random.next_u64(),
+        };
+        let mut manifests = Vec::new();
+        for name in names {
+            manifests.extend(
+                unless_damaged(load(store, &self.from.key(name)).await, &mut self.damage)?.map(|it| (name, it)),
+            );
+        }
+        let newest_piece = self.newest_piece(&mut pieces).await?;
+        let newest = pieces::newest(&pieces);
+        let last_leader = newest.map(|it| (it.leader_epoch, &newest_piece.epochs[..]));
+        let chosen = choose_manifest(manifests, last_leader, |object| has_object(listing, &self.from, object));
+        let (writer_epoch, mut manifest) = chosen.map(|(name, it)| (name.leader_epoch, it)).unwrap_or_default();
+        manifest.log_start_offset = manifest.log_start_offset.max(known.start).max(newest_piece.log_start_offset);
+        manifest.high_watermark = manifest.high_watermark.max(newest_piece.high_watermark);
+        manifest.time_ms = manifest.time_ms.max(newest_piece.time_ms);
+        // An unclean election can have dropped the records in the pieces of a former leader.
+        let pieces_end = newest.filter(|it| it.leader_epoch >= writer_epoch).map_or(0, |it| it.end_offset);
+        let stored_end = end_of(&manifest).max(known.end).max(pieces_end);
+        Ok(Plan { name, manifest, pieces, newest_piece, stored_end })
+    }
+
+    /// Leaves only the copied objects in the plan's manifest.
+    async fn copy_objects(&mut self, listing: &Listing, Plan { name, manifest, .. }: &mut Plan) -> Result<(), Fault> {
+        let (wanted, mut copies) = (tier::objects_from(manifest, manifest.log_start_offset), Vec::new());
+        for object in wanted {
+            let copy = unless_damaged(self.copy_object(listing, *name, object).await, &mut self.damage)?;
+            self.copied.extend(copy.clone().map(|it| (it.name.clone(), it)));
+            copies.push(copy);
+        }
+        let run = longest_run(&copies);
+        manifest.log_start_offset = wanted[..run.start].last().map_or(manifest.log_start_offset, |it| it.end_offset);
+        manifest.objects = copies.drain(run).flatten().collect();
+        Ok(())
+    }
+
+    async fn copy_object(
+        &self,
+        listing: &Listing,
+        name: ManifestName,
+        object: &TierObject,
+    ) -> Result<TierObject, Fault> {
+        let (store, key) = (&self.restore.source.store, self.from.log_key(object));
+        let has_erasure = self.erased.overlaps(object.base_offset..object.end_offset);
+        let is_present = !has_erasure && self.to.as_ref().is_some_and(|(_, to)| has_object(&self.present, to, object));
+        if let Some(copy) = self.copied.get(&object.name).or(is_present.then_some(object)) {
+            return Ok(copy.clone());
+        }
+        if listing.get(&key).is_some_and(|bytes| *bytes != object.bytes as u64) {
+            return Err(Fault::damage(&key, "its size is wrong"));
+        }
+        let index: TierIndex = load(&**store, &self.from.index_key(object)).await?;
+        let mut new = NewObject::new(ObjectBuilder::new(name.object(object.base_offset)), object.clone());
+        let mut chunks = read_chunks(store, &key, &index.chunks);
+        while let Some(mut chunk) = chunks.try_next().await? {
+            if has_erasure {
+                chunk =
+                    batches(&key, &chunk, &self.erased)?.iter().map(|it| &it.1[..]).collect::<Vec<_>>().concat().into();
+            }
+            self.write(&mut new, chunk).await?;
+        }
+        let producers = super::pieces::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
+        self.finish(new, TierIndex { producers: producer_snapshot::encode(producers, None).into(), ..index.clone() })
+            .await
+    }
+
+    /// Verifies whole batches, and adds them to an object.
+    pub(super) async fn write(&self, new: &mut NewObject, batches: Bytes) -> Result<(), Fault> {
+        new.builder.push(&batches).map_err(|error| Fault::damage(&self.from.log_key(&new.original), error))?;
+        self.restore.read_bytes.update(|bytes| bytes + batches.len() as u64);
+        let Some((store, folder)) = &self.to else { return Ok(()) };
+        let upload = match &mut new.upload {
+            Some(upload) => upload,
+            none => none.insert(store.upload(&folder.log_key(&new.original)).await.map_err(Fault::Store)?),
+        };
+        upload.write(batches).await.map_err(Fault::Store)
+    }
+
+    /// Stores an object, and its index with the new chunks.
+    pub(super) async fn finish(&self, mut new: NewObject, index: TierIndex) -> Result<TierObject, Fault> {
+        // An object that only covers a gap needs a file too.
+        self.write(&mut new, Bytes::new()).await?;
+        if let Some(upload) = new.upload {
+            upload.finish().await.map_err(Fault::Store)?;
+        }
+        let (built, chunks) = new.builder.finish(new.original.end_offset);
+        let max_timestamp = built.max_timestamp.max(new.original.max_timestamp);
+        let object = TierObject { name: new.original.name, max_timestamp, ..built };
+        if let Some((store, folder)) = &self.to {
+            store.put(&folder.index_key(&object), seal(&TierIndex { chunks, ..index })).await.map_err(Fault::Store)?;
+        }
+        Ok(object)
+    }
+}
+
+/// An object on its way into the new store.
+pub(super) struct NewObject {
+    pub(super) builder: ObjectBuilder,
+    /// A copy keeps the name, so that a repeated command finds it.
+    original: TierObject,
+    upload: Option<Box<dyn Upload>>,
+}
+
+impl NewObject {
+    pub(super) fn new(builder: ObjectBuilder, original: TierObject) -> NewObject {
+        NewObject { builder, original, upload: None }
+    }
+}

@@ -1,0 +1,151 @@
+//! Joins the pieces of a partition into one more object, and ends the open transactions, whose coordinator is lost.
+
+use futures::{StreamExt, stream};
+use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPiece};
+use protocol::records::{BatchHeader, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
+use storage::ProducerEntry;
+use storage::files::{Malformed, producer_snapshot};
+use storage::producers::Producers;
+use tier::ObjectBuilder;
+use tier::pieces::{self, PieceName, epoch_before};
+use tier::restore::end_of;
+
+use super::partition::{Copier, NewObject, Plan};
+use crate::commands::storage::objects::{Fault, READS_AHEAD, batches, load, unless_damaged};
+
+/// Returns the producers with an open transaction at the end of an object.
+///
+/// A restore forgets all other producers. The new cluster can have given out their ids before, and would drop new batches as duplicates.
+pub(super) fn open_transactions(index: &TierIndex) -> Result<Vec<ProducerEntry>, Malformed> {
+    let all = if index.producers.is_empty() { Vec::new() } else { producer_snapshot::decode(&index.producers)? };
+    Ok(all.into_iter().filter(|it| it.current_txn_first_offset >= 0).collect())
+}
+
+/// The log after the last object (pure).
+struct Tail {
+    end: i64,
+    producers: Producers,
+    aborted: Vec<TierAbort>,
+    epochs: Vec<TierEpoch>,
+    /// The first offsets of the committed transactions that are open at the end of the last object.
+    committed: Vec<i64>,
+}
+
+impl Tail {
+    /// An object ends below the last stable offset, so its index has the outcome of each open transaction.
+    fn after(index: &TierIndex, end: i64, mut epochs: Vec<TierEpoch>) -> Result<Tail, Malformed> {
+        let open = open_transactions(index)?;
+        let is_aborted = |id| index.aborted.iter().any(|it| it.producer_id == id && it.last_offset >= end);
+        let committed =
+            open.iter().filter(|it| !is_aborted(it.producer_id)).map(|it| it.current_txn_first_offset).collect();
+        epochs.retain(|it| it.start_offset < end);
+        Ok(Tail {
+            end,
+            producers: Producers::from_snapshot(&open, 0, i64::MAX),
+            aborted: Vec::new(),
+            epochs,
+            committed,
+        })
+    }
+
+    /// Returns false for a batch that the log has already, because pieces can overlap.
+    fn add(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
+        if header.next_offset() <= self.end {
+            return false;
+        }
+        let marker = header.is_control().then(|| read_end_txn(batch).ok().flatten()).flatten();
+        if let Some(it) = self.producers.record(header, marker) {
+            self.aborted.push(TierAbort {
+                producer_id: it.producer_id,
+                first_offset: it.first_offset,
+                last_offset: it.last_offset,
+            });
+        }
+        if header.partition_leader_epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
+            self.epochs.push(TierEpoch { epoch: header.partition_leader_epoch, start_offset: self.end });
+        }
+        self.end = header.next_offset();
+        self.producers.high_watermark_moved(self.end);
+        true
+    }
+
+    /// Returns the markers for the open transactions. One with an unknown outcome is aborted.
+    fn close(&mut self, leader_epoch: i32) -> Vec<u8> {
+        let open = self.producers.to_snapshot().into_iter().filter(|it| it.current_txn_first_offset >= 0);
+        let marker = |it: ProducerEntry| {
+            let is_committed = self.committed.contains(&it.current_txn_first_offset);
+            let mut marker =
+                end_txn_marker(it.timestamp, it.producer_id, it.epoch, is_committed, it.coordinator_epoch.max(0))
+                    .to_vec();
+            set_base_offset_and_epoch(&mut marker, self.end, leader_epoch);
+            self.add(&BatchHeader::parse(&marker).expect("the marker was just built"), &marker);
+            marker
+        };
+        open.flat_map(marker).collect()
+    }
+}
+
+impl Copier<'_> {
+    /// Returns the newest intact piece, or an empty one. Removes the newer names.
+    pub(super) async fn newest_piece(&mut self, names: &mut Vec<PieceName>) -> Result<TierPiece, Fault> {
+        while let Some(name) = pieces::newest(names) {
+            match unless_damaged(load(&*self.restore.source.store, &name.key(&self.from)).await, &mut self.damage)? {
+                Some(piece) => return Ok(piece),
+                None => names.retain(|it| *it != name),
+            }
+        }
+        Ok(TierPiece::default())
+    }
+
+    /// Adds the object to the plan's manifest. Returns the end of the restored records, without the new markers.
+    pub(super) async fn join_pieces(&mut self, plan: &mut Plan) -> Result<i64, Fault> {
+        let (store, manifest) = (&*self.restore.source.store, &mut plan.manifest);
+        let start = end_of(manifest).max(manifest.log_start_offset);
+        let (index, epochs) = match manifest.objects.last() {
+            Some(last) => (load(store, &self.from.index_key(last)).await?, manifest.epochs.clone()),
+            None => Default::default(),
+        };
+        let chain = pieces::chain(&plan.pieces, start, epoch_before(&epochs, start), &plan.newest_piece.epochs);
+        let mut tail = Tail::after(&index, start, epochs).map_err(|error| Fault::damage(self.from.as_str(), error))?;
+        let builder = ObjectBuilder::new(plan.name.object(start));
+        let original = builder.object().clone();
+        let mut new = NewObject::new(builder, original);
+        let (from, erased) = (&self.from, &self.erased);
+        let read = |key: String| async move { batches(&key, &load::<TierPiece>(store, &key).await?.batches, erased) };
+        let mut reads = stream::iter(&chain).map(|name| read(name.key(from))).buffered(READS_AHEAD);
+        while let Some(read) = reads.next().await
+            && let Some(batches) = unless_damaged(read, &mut self.damage)?
+        {
+            let added = batches.iter().filter(|(header, batch)| tail.add(header, batch)).map(|it| &it.1[..]);
+            self.write(&mut new, added.collect::<Vec<_>>().concat().into()).await?;
+        }
+        let (end, markers) = (tail.end, tail.close(plan.name.leader_epoch));
+        if tail.end > start {
+            self.write(&mut new, markers.into()).await?;
+            manifest.objects.push(self.finish(new, TierIndex { aborted: tail.aborted, ..Default::default() }).await?);
+        }
+        manifest.epochs = tail.epochs;
+        Ok(end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::records::Batches;
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_that_began_in_an_object_ends_as_the_index_says() {
+        let open = |id| ProducerEntry { producer_id: id, current_txn_first_offset: id, ..Default::default() };
+        let abort = |id, last_offset| TierAbort { producer_id: id, first_offset: id, last_offset };
+        let producers = producer_snapshot::encode(vec![open(5), open(6)], None).into();
+        let index = TierIndex { producers, aborted: vec![abort(5, 3), abort(6, 99)], ..Default::default() };
+        let mut tail = Tail::after(&index, 10, Vec::new()).unwrap();
+        let markers = tail.close(7);
+        let outcome =
+            |(header, batch): (BatchHeader, _)| (header.producer_id, read_end_txn(batch).unwrap().unwrap().committed);
+        assert_eq!(Batches::new(&markers).flatten().map(outcome).collect::<Vec<_>>(), [(5, true), (6, false)]);
+        assert_eq!((tail.aborted, tail.epochs), (vec![abort(6, 11)], vec![TierEpoch { epoch: 7, start_offset: 10 }]));
+    }
+}

@@ -1,0 +1,146 @@
+//! What a restore has brought back, and what is missing. The field names are those of the JSON output.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use config::keys::topic::REMOTE_LOG_COPY_DISABLE;
+use metadata::{Image, ResourceType, Topic};
+use protocol::messages::TierGroup;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::source::Source;
+use crate::terminal::failure::Failure;
+use crate::terminal::table::{Output, Table};
+use crate::terminal::units::{counted, size};
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    cluster_id: String,
+    backup_id: String,
+    backup_time_ms: i64,
+    executed: bool,
+    pub(super) topics: usize,
+    pub(super) acls: usize,
+    pub(super) groups: usize,
+    erasures: usize,
+    pub(super) partitions: Vec<PartitionEnd>,
+    empty_topics: BTreeSet<String>,
+    pub(super) missing: Vec<String>,
+    /// What the operator must solve before a repetition.
+    pub(super) problems: Vec<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct PartitionEnd {
+    pub(super) topic: String,
+    pub(super) partition: i32,
+    pub(super) start_offset: i64,
+    /// Exclusive. The markers that end the open transactions follow it.
+    pub(super) end_offset: i64,
+    pub(super) bytes: i64,
+    pub(super) last_upload_ms: Option<i64>,
+    /// Known from a high watermark or a group's offset. Later records can be lost too.
+    pub(super) highest_lost_offset: Option<i64>,
+}
+
+impl PartitionEnd {
+    /// Notes that the lost log has reached this end.
+    pub(super) fn note_end(&mut self, end: i64) {
+        self.highest_lost_offset = self.highest_lost_offset.max((end > self.end_offset).then(|| end - 1));
+    }
+}
+
+impl Report {
+    pub(super) fn of(Source { cluster_id, id, backup, image, .. }: &Source, executed: bool) -> Report {
+        let mut missing = vec!["the records and the group offsets after the last upload".to_owned()];
+        let states = [("__share_group_state", "share groups"), ("__transaction_state", "transactional ids")];
+        let states = states.iter().filter(|(topic, _)| image.topics.by_name(topic).is_some());
+        missing.extend(states.map(|(_, what)| format!("the state of {what}")));
+        let brokers = image.configs.of_type(ResourceType::BROKER).filter(|it| !it.name.is_empty());
+        missing.extend(brokers.map(|it| format!("the dynamic settings of broker {}", it.name)));
+        missing.extend(backup.omitted.iter().cloned());
+        let (cluster_id, backup_id, acls) = (cluster_id.clone(), id.to_string(), image.security.acls().count());
+        Report { cluster_id, backup_id, backup_time_ms: backup.time_ms, executed, acls, missing, ..Report::default() }
+    }
+
+    pub(super) fn add_topic(&mut self, source: &Source, topic: &Topic, ends: Vec<PartitionEnd>) {
+        if ends.is_empty() {
+            self.missing.push(format!("the records of topic `{}`, which was not tiered", topic.name));
+            self.empty_topics.insert(topic.name.to_string());
+        }
+        if !ends.is_empty() && source.image.configs.of_topic(&topic.name).get(REMOTE_LOG_COPY_DISABLE) == Some(true) {
+            self.missing
+                .push(format!("the records of topic `{}` since `{REMOTE_LOG_COPY_DISABLE}` was set", topic.name));
+        }
+        self.topics += 1;
+        self.erasures += source.erasures(topic).count();
+        self.partitions.extend(ends);
+    }
+
+    /// Keeps a group's offsets in the restored topics, and limits them to the ends. Otherwise it would skip new records.
+    /// The partitions must be sorted.
+    pub(super) fn limit(&mut self, mut group: TierGroup, image: &Image) -> TierGroup {
+        group.offsets.retain_mut(|it| {
+            let topic =
+                image.topics.by_name(&it.topic).filter(|topic| it.topic_id.is_zero() || it.topic_id == topic.id);
+            match self.partitions.binary_search_by_key(&(&it.topic, it.partition), |end| (&end.topic, end.partition)) {
+                _ if it.offset < 0 || topic.and_then(|topic| topic.partition(it.partition)).is_none() => return false,
+                Ok(index) => {
+                    let end = &mut self.partitions[index];
+                    end.note_end(it.offset);
+                    it.offset = it.offset.max(end.start_offset).min(end.end_offset);
+                }
+                Err(_) if self.empty_topics.contains(&it.topic) => it.offset = 0,
+                Err(_) => return false,
+            }
+            true
+        });
+        group
+    }
+
+    pub(super) fn print(&self, output: Output, out: &mut impl Write) -> Result<(), Failure> {
+        match output {
+            Output::Json => writeln!(out, "{}", json!(self))?,
+            Output::Text => write!(out, "{}", self.text())?,
+        }
+        let title = match self.executed {
+            _ if self.problems.is_empty() => return Ok(()),
+            true => "The restore is incomplete. Solve these problems, and repeat the command:",
+            false => "The backup has problems:",
+        };
+        Err(Failure::Failed(format!("{title}\n  {}", self.problems.join("\n  "))))
+    }
+
+    fn text(&self) -> String {
+        let mut table = Table::new(&["Topic", "Partition", "Start", "End", "Size", "LastUpload", "HighestLostOffset"]);
+        for it in &self.partitions {
+            let (bytes, uploaded) = (json!(size(it.bytes as u64)), json!(it.last_upload_ms.map(time)));
+            let (start, end) = (json!(it.start_offset), json!(it.end_offset));
+            table.add([
+                json!(it.topic),
+                json!(it.partition),
+                start,
+                end,
+                bytes,
+                uploaded,
+                json!(it.highest_lost_offset),
+            ]);
+        }
+        let counts = [(self.topics, "topic"), (self.groups, "group"), (self.acls, "ACL"), (self.erasures, "erasure")];
+        format!(
+            "Backup {} of cluster {}, written {}\n\n{}\nMissing:\n  {}\n\n{} {}.\n",
+            self.backup_id,
+            self.cluster_id,
+            time(self.backup_time_ms),
+            table.text(),
+            self.missing.join("\n  "),
+            if self.executed { "Restored" } else { "Nothing was changed. The backup has" },
+            counts.map(|(count, noun)| counted(count, noun)).join(", ")
+        )
+    }
+}
+
+pub(super) fn time(ms: i64) -> String {
+    chrono::DateTime::from_timestamp_millis(ms).unwrap_or_default().to_rfc3339_opts(chrono::SecondsFormat::Secs, true)
+}

@@ -1,0 +1,179 @@
+//! The backups of the lost cluster's metadata and groups.
+
+use std::sync::Arc;
+
+use config::keys::topic::{
+    FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS, RETENTION_BYTES, RETENTION_MS,
+    YEOUL_GROWTH_ENDS,
+};
+use metadata::{ConfigResource, Image, Topic};
+use protocol::Uuid;
+use protocol::messages::{
+    ErasureRecord, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups, TierMetadata,
+};
+use store::Store;
+use tier::backup::{self, BackupName, Subject};
+
+use super::RestoreArgs;
+use super::report::{PartitionEnd, time};
+use crate::commands::storage::objects::{Fault, load, unless_damaged};
+use crate::terminal::failure::Failure;
+use crate::terminal::units::counted;
+use crate::topic_filter::is_internal;
+
+/// More elections than the store can have missed. Clients that outlive the cluster reject lower epochs than they know.
+pub(super) const LEADER_EPOCH_STEP: i32 = 1000;
+
+pub(super) struct Source {
+    pub(super) store: Arc<dyn Store>,
+    pub(super) cluster_id: String,
+    /// The lost cluster's tier id.
+    pub(super) id: Uuid,
+    pub(super) backup: TierMetadata,
+    pub(super) image: Image,
+    /// The newer backups of the metadata that are unusable.
+    pub(super) damage: Vec<String>,
+}
+
+impl Source {
+    /// Never guesses between several backups: the newest one can be that of a rehearsal. `own_id` is the new cluster's.
+    pub(super) async fn find(
+        store: Arc<dyn Store>,
+        args: &RestoreArgs,
+        own_id: Option<Uuid>,
+    ) -> Result<Source, Failure> {
+        let mut found = Vec::new();
+        for cluster_id in store.folders("").await? {
+            let mut ids = store.folders(&format!("{cluster_id}/backup")).await?;
+            ids.retain(|id| args.backup.as_ref().is_none_or(|wanted| [id, &cluster_id].contains(&wanted)));
+            for id in ids.iter().filter_map(|id| id.parse().ok()).filter(|id| Some(*id) != own_id) {
+                found.extend(Source::load(&store, &cluster_id, id, args.accept_loss).await?);
+            }
+        }
+        let url = store::printable(&args.from);
+        if found.len() > 1 {
+            found.sort_by_key(|it| it.backup.time_ms);
+            let choices: String = found.iter().map(Source::choice).collect();
+            return Err(Failure::Failed(format!("{url} has the backups of several clusters. Choose one:{choices}")));
+        }
+        let which = args.backup.as_ref().map(|id| format!(" `{id}`")).unwrap_or_default();
+        let whose = if own_id.is_some_and(|id| !id.is_zero()) { " of another cluster" } else { "" };
+        found.pop().ok_or_else(|| {
+            Failure::Failed(format!(
+                "{url} has no backup{which}{whose}. --from takes the `rsm.config.url` of a cluster that had a tiered topic"
+            ))
+        })
+    }
+
+    async fn load(
+        store: &Arc<dyn Store>,
+        cluster_id: &str,
+        id: Uuid,
+        accepts_loss: bool,
+    ) -> Result<Option<Source>, Failure> {
+        let (prefix, mut damage) = (backup::prefix(cluster_id, id), Vec::new());
+        for name in newest_first(&**store, &prefix).await?.iter().filter(|it| it.subject == Subject::Metadata) {
+            let key = format!("{prefix}/{name}");
+            if let Some(backup) = unless_damaged(load(&**store, &key).await, &mut damage)? {
+                let image = backup::image_of(&backup).map_err(|error| Fault::damage(&key, error))?;
+                return Ok(Some(Source {
+                    store: Arc::clone(store),
+                    cluster_id: cluster_id.to_owned(),
+                    id,
+                    backup,
+                    image,
+                    damage,
+                }));
+            } else if !accepts_loss {
+                damage.push(
+                    "With --accept-loss, the restore tries the previous backup, which can lack topics and erasures"
+                        .to_owned(),
+                );
+                break;
+            }
+        }
+        if damage.is_empty() { Ok(None) } else { Err(Failure::Failed(damage.join(". "))) }
+    }
+
+    fn choice(&self) -> String {
+        let (topics, time) = (counted(self.topics().count(), "topic"), time(self.backup.time_ms));
+        format!("\n  --backup {}  cluster {}, {topics}, last written {time}", self.id, self.cluster_id)
+    }
+
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Topic> {
+        self.image.topics.iter().map(AsRef::as_ref).filter(|topic| !is_internal(&topic.name))
+    }
+
+    /// Returns the groups of the newest intact backups, and the damage.
+    pub(super) async fn groups(&self) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
+        let prefix = backup::prefix(&self.cluster_id, self.id);
+        let (mut groups, mut damage, mut done) = (Vec::new(), Vec::new(), Subject::Metadata);
+        for name in newest_first(&*self.store, &prefix).await? {
+            if ![done, Subject::Metadata].contains(&name.subject)
+                && let Some(backup) =
+                    unless_damaged::<TierGroups>(load(&*self.store, &format!("{prefix}/{name}")).await, &mut damage)?
+            {
+                groups.extend(backup.groups);
+                done = name.subject;
+            }
+        }
+        Ok((groups, damage))
+    }
+
+    /// Returns the erasures of a tiered topic. An untiered topic starts again at offset 0, so its erasures name nothing.
+    pub(super) fn erasures(&self, topic: &Topic) -> impl Iterator<Item = ErasureRecord> {
+        let is_tiered = self.image.tiers.generation(topic.id).is_some();
+        let erasures = self.image.erasures.iter().filter(move |it| is_tiered && it.request.topic_id == topic.id);
+        erasures.map(|it| ErasureRecord::clone(&it.request))
+    }
+
+    /// Returns the request that would create a topic without records.
+    pub(super) fn request(&self, topic: &Topic) -> RestoreTierRequest {
+        let epochs = topic.partitions().map(|(_, it)| it.leader_epoch.saturating_add(LEADER_EPOCH_STEP));
+        let replicas = topic.partitions().map(|(_, it)| it.target_replicas().len()).max().unwrap_or(1);
+        RestoreTierRequest {
+            topic_name: topic.name.to_string(),
+            topic_id: topic.id,
+            replication_factor: replicas.try_into().unwrap_or(i16::MAX),
+            settings: self.settings(topic),
+            partitions: epochs.map(|leader_epoch| RestoredPartition { leader_epoch, ..Default::default() }).collect(),
+            ..Default::default()
+        }
+    }
+
+    /// The inherited settings come first, so that the topic's own replace them. The throttles name former brokers.
+    fn settings(&self, topic: &Topic) -> Vec<RestoredSetting> {
+        let throttles = [LEADER_REPLICATION_THROTTLED_REPLICAS.name, FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name];
+        let resource = ConfigResource::topic(&*topic.name);
+        let own = self.image.configs.of(&resource).filter(|(name, _)| !throttles.contains(name));
+        let own =
+            own.map(|(name, value)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false });
+        let inherited =
+            [(RETENTION_MS.name, self.backup.retention_ms), (RETENTION_BYTES.name, self.backup.retention_bytes)];
+        let inherited = inherited.map(|(name, value)| RestoredSetting {
+            name: name.into(),
+            value: value.to_string(),
+            is_inherited: true,
+        });
+        inherited.into_iter().chain(own).collect()
+    }
+}
+
+async fn newest_first(store: &dyn Store, prefix: &str) -> Result<Vec<BackupName>, Fault> {
+    let mut names: Vec<_> = store.list(prefix).await?.iter().filter_map(|it| BackupName::parse(&it.key)).collect();
+    names.sort_by(|a, b| b.cmp(a));
+    Ok(names)
+}
+
+/// Limits `yeoul.growth.ends` to the restored ends. Otherwise a group would wait for lost records before it reads the added partitions.
+pub(super) fn limit_growth(mut settings: Vec<RestoredSetting>, ends: &[PartitionEnd]) -> Vec<RestoredSetting> {
+    let limit = |element: &str| {
+        let (parent, end) = element.trim().rsplit_once(':')?;
+        let restored = ends.get(parent.split_once(':')?.1.parse::<usize>().ok()?).map_or(0, |it| it.end_offset);
+        Some(format!("{parent}:{}", restored.min(end.parse().ok()?)))
+    };
+    for setting in settings.iter_mut().filter(|it| it.name == YEOUL_GROWTH_ENDS.name) {
+        setting.value = setting.value.split(',').filter_map(limit).collect::<Vec<_>>().join(",");
+    }
+    settings
+}

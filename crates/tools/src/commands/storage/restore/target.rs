@@ -1,0 +1,231 @@
+//! The new cluster and its store.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::{ClientError, Cluster, ConfigResource, ConfigResourceType, OffsetSpec, QuotaEntityType};
+use metadata::{Image, ResourceType, Topic};
+use protocol::messages::create_acls_request::AclCreation;
+use protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use protocol::messages::{
+    OffsetCommitRequest, OffsetCommitResponse, RestoreTierRequest, RestoreTierResponse, TierGroup,
+};
+use protocol::{ErrorCode, Uuid};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use store::{Store, StoreError};
+use tier::Folder;
+use tokio::time::{Instant, sleep};
+
+use super::report::PartitionEnd;
+use super::source::Source;
+use crate::terminal::failure::Failure;
+
+const POLL: Duration = Duration::from_millis(100);
+/// The last version of OffsetCommit with topic names.
+const COMMIT_BY_NAME_MAX: i16 = 9;
+const ACLS_PER_REQUEST: usize = 5000;
+
+pub(super) struct Target {
+    cluster: Cluster,
+    pub(super) store: Arc<dyn Store>,
+    described: RestoreTierResponse,
+    backup_id: Uuid,
+}
+
+/// Checks that a cluster can take a restore, and changes nothing.
+pub(super) async fn describe(cluster: &Cluster) -> Result<RestoreTierResponse, Failure> {
+    send(cluster, &RestoreTierRequest { validate_only: true, ..Default::default() }).await.map_err(|error| {
+        let needs = "It must run Yeoul with `remote.log.storage.system.enable=true` and an `rsm.config.url`";
+        match error.code() {
+            Some(ErrorCode::ClusterAuthorizationFailed) => error.into(),
+            _ => Failure::Failed(format!("the new cluster cannot take a restore. {needs}. {error}")),
+        }
+    })
+}
+
+async fn send(cluster: &Cluster, request: &RestoreTierRequest) -> Result<RestoreTierResponse, ClientError> {
+    retry(cluster, async |cluster| {
+        let response = cluster.call_any(request).await?;
+        check(response.error_code, response.error_message.clone()).map(|()| response)
+    })
+    .await
+}
+
+fn check(code: i16, message: Option<String>) -> Result<(), ClientError> {
+    if code == 0 { Ok(()) } else { Err(ClientError::Refused { code: code.into(), message }) }
+}
+
+/// Repeats a call while its error is temporary.
+async fn retry<T>(
+    cluster: &Cluster,
+    call: impl AsyncFn(&mut Cluster) -> Result<T, ClientError>,
+) -> Result<T, ClientError> {
+    let (mut cluster, deadline) = (cluster.share_connections(), Instant::now() + cluster.options().retry_for);
+    loop {
+        match call(&mut cluster).await {
+            Err(error) if error.is_retriable() && Instant::now() < deadline => sleep(POLL).await,
+            result => return result,
+        }
+    }
+}
+
+impl Target {
+    /// `options` are the `rsm.config.*` without that prefix. The cluster never sends credentials.
+    pub(super) async fn prepare(
+        cluster: Cluster,
+        source: &Source,
+        mut options: Vec<(String, String)>,
+    ) -> Result<Target, Failure> {
+        let (backup_id, next_producer_id) = (source.id, source.image.producer_ids.next_producer_id);
+        send(&cluster, &RestoreTierRequest { backup_id, next_producer_id, ..Default::default() }).await?;
+        let described = describe(&cluster).await?;
+        let url = options.extract_if(.., |(key, _)| key == "url").last().map(|(_, url)| url);
+        let store = store::open(url.as_ref().unwrap_or(&described.url), &options)?;
+        Ok(Target { cluster, store, described, backup_id })
+    }
+
+    pub(super) async fn send(&self, request: RestoreTierRequest) -> Result<RestoreTierResponse, Failure> {
+        Ok(send(&self.cluster, &RestoreTierRequest { backup_id: self.backup_id, ..request }).await?)
+    }
+
+    pub(super) fn folder(&self, topic_id: Uuid, partition: i32) -> Folder {
+        Folder::new(&self.described.cluster_id, topic_id, self.described.generation, partition)
+    }
+
+    /// The brokers delete this folder with their own backups, after the last tiered topic.
+    fn receipt_key(&self, name: &str) -> String {
+        let backups = tier::backup::prefix(&self.described.cluster_id, self.described.tier_id);
+        format!("{backups}/restore-{}/{name}.json", self.backup_id)
+    }
+
+    pub(super) async fn receipt<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
+        let key = self.receipt_key(name);
+        match self.store.get(&key).await {
+            Err(StoreError::NotFound(_)) => Ok(None),
+            Err(error) => {
+                Err(Failure::Failed(format!("cannot use the new cluster's store (see --to-config): {error}")))
+            }
+            Ok(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|error| Failure::Failed(format!("`{key}` is damaged: {error}")))
+            }
+        }
+    }
+
+    pub(super) async fn store_receipt(&self, name: &str, receipt: &impl Serialize) -> Result<(), Failure> {
+        Ok(self.store.put(&self.receipt_key(name), serde_json::json!(receipt).to_string().into()).await?)
+    }
+
+    /// Waits until a `read_committed` consumer can read each partition to its end.
+    pub(super) async fn await_leaders(&self, topic: &Topic, ends: &[PartitionEnd]) -> Result<(), Failure> {
+        let wanted = || topic.partitions().map(|(number, _)| ((topic.name.to_string(), number), OffsetSpec::Latest));
+        let readable = retry(&self.cluster, async |cluster| {
+            cluster
+                .metadata(Some(&[topic.name.to_string()]), false)
+                .await?
+                .topics
+                .iter()
+                .try_for_each(|it| check(it.error_code, None))?;
+            for ((_, number), found) in cluster.list_offsets(wanted().collect(), true).await? {
+                if found?.offset < ends.get(number as usize).map_or(0, |it| it.end_offset) {
+                    return check(ErrorCode::OffsetNotAvailable.code(), None);
+                }
+            }
+            Ok(())
+        });
+        readable.await.map_err(|error| Failure::Failed(format!("it was created, but is not readable yet: {error}")))
+    }
+
+    /// Commits only the offsets that the group lacks. They get no leader epoch, because the old one can name lost records.
+    pub(super) async fn restore_group(&self, TierGroup { group_id, offsets }: &TierGroup) -> Result<(), ClientError> {
+        let mut cluster = self.cluster.share_connections();
+        let known = cluster.group_offsets(group_id).await?;
+        let mut topics = std::collections::BTreeMap::<_, Vec<_>>::new();
+        for it in offsets.iter().filter(|it| !known.contains_key(&(it.topic.clone(), it.partition))) {
+            topics.entry(it.topic.clone()).or_default().push(OffsetCommitRequestPartition {
+                partition_index: it.partition,
+                committed_offset: it.offset,
+                committed_leader_epoch: -1,
+                committed_metadata: Some(it.metadata.clone()),
+            });
+        }
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| OffsetCommitRequestTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
+        let request =
+            OffsetCommitRequest { group_id: group_id.clone(), topics: topics.collect(), ..Default::default() };
+        let code = |response: &OffsetCommitResponse| {
+            response
+                .topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .map(|it| it.error_code)
+                .find(|code| *code != 0)
+                .unwrap_or(0)
+        };
+        check(code(&cluster.call_group_coordinator(group_id, &request, COMMIT_BY_NAME_MAX, code).await?.1), None)
+    }
+
+    /// Restores the quotas, and the settings that belong to no topic and no single broker. Returns those that the cluster rejects.
+    pub(super) async fn restore_settings(&self, image: &Image) -> Result<Vec<String>, Failure> {
+        let mut missing = Vec::new();
+        for old in image.configs.resources() {
+            let (kind, owner) = match old.resource_type {
+                ResourceType::BROKER if old.name.is_empty() => (ConfigResourceType::Broker, "all brokers"),
+                ResourceType::GROUP => (ConfigResourceType::Group, "group "),
+                ResourceType::CLIENT_METRICS => (ConfigResourceType::ClientMetrics, "the metrics subscription "),
+                _ => continue,
+            };
+            let resource = ConfigResource { kind, name: old.name.clone() };
+            let changes: Vec<_> =
+                image.configs.of(old).map(|(name, value)| (name.into(), Some(value.into()))).collect();
+            let altered = retry(&self.cluster, async |cluster| cluster.alter_configs(&resource, &changes).await).await;
+            missing.extend(altered.err().map(|error| format!("the settings of {owner}{}: {error}", old.name)));
+        }
+        for (entity, key, value) in image.quotas.iter() {
+            let kinds = [QuotaEntityType::User, QuotaEntityType::ClientId, QuotaEntityType::Ip];
+            let typed = entity
+                .iter()
+                .filter_map(|(kind, name)| Some((*kinds.iter().find(|it| it.name() == kind)?, name.clone())));
+            let (typed, changes) = (typed.collect(), [(key.to_owned(), Some(value))]);
+            let altered =
+                retry(&self.cluster, async |cluster| cluster.alter_client_quotas(&typed, &changes).await).await;
+            missing.extend(
+                altered.err().map(|error| format!("the quota {key} of {}: {error}", serde_json::json!(entity))),
+            );
+        }
+        Ok(missing)
+    }
+
+    /// The ACLs of the cluster itself come in the last request, because they can forbid a further one. Returns what stays missing.
+    pub(super) async fn restore_acls(&self, image: &Image) -> Result<Vec<String>, Failure> {
+        let creations = image.security.acls().map(|acl| AclCreation {
+            resource_type: acl.resource_type,
+            resource_name: acl.resource_name.clone(),
+            resource_pattern_type: acl.pattern_type,
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+        });
+        let mut creations: Vec<_> = creations.collect();
+        creations.sort_by_key(|acl| acl.resource_name == authorizer::CLUSTER_NAME);
+        for part in creations.rchunks(ACLS_PER_REQUEST).rev() {
+            match retry(&self.cluster, async |cluster| cluster.create_acls(part.to_vec()).await).await {
+                Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
+                    let remedy = "Set `authorizer.class.name`, and repeat the command";
+                    return Ok(vec![format!(
+                        "the ACLs: this cluster has no authorizer, so everyone can read. {remedy}"
+                    )]);
+                }
+                created => created.map_err(|error| Failure::Failed(format!("cannot restore the ACLs: {error}")))?,
+            }
+        }
+        Ok(Vec::new())
+    }
+}
