@@ -88,6 +88,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "The names of JSON fields, which remain in the schema of the table.",
         "테이블 스키마에 그대로 남는 JSON 필드 이름.",
     ),
+    ("Objects in the tier", "계층 저장소의 객체"),
+    (
+        "Old versions of the tier's objects, which this bucket keeps. Delete them with a lifecycle rule.",
+        "이 버킷이 보관하는 계층 저장소 객체의 이전 버전. 수명 주기 규칙으로 삭제하세요.",
+    ),
     (
         "A table of this topic, because no lake has registered one.",
         "이 토픽의 테이블. 레이크가 등록한 테이블이 없습니다.",

@@ -172,7 +172,7 @@ mod tests {
     fn limits_of_receipts() -> impl Iterator<Item = String> {
         [1, ErasurePlace::TABLE].into_iter().flat_map(|node_id| {
             let (state, strays) = (ErasurePlace::NOT_CHECKED, vec![String::new()]);
-            let places = vec![ErasurePlace { node_id, state, strays, ..Default::default() }];
+            let places = vec![ErasurePlace { node_id, state, strays, keeps_versions: true, ..Default::default() }];
             Receipt::new(&DescribedErasure { places, ..Default::default() }, "")
                 .not_covered
                 .into_iter()

@@ -19,6 +19,8 @@ const NO_TABLE: &str = "A table of this topic, because no lake has registered on
 const UNKNOWN_GROUPS: &str =
     "Further groups and dead letter topics: a permission or a coordinator was missing, or the list was too long.";
 const UNCHECKED_DISKS: &str = "The places that are not checked: unregistered nodes, or a skipped table.";
+const OLD_VERSIONS: &str =
+    "Old versions of the tier's objects, which this bucket keeps. Delete them with a lifecycle rule.";
 const STRAYS: &str = "Other records in the listed stray directories, which no selection has seen.";
 
 /// The state of an erasure, or of one of its places. Text and JSON use the same words.
@@ -69,7 +71,7 @@ pub struct Receipt {
     /// Empty unless DescribeErasures has asked for the entries.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<ReceiptEntry>,
-    /// The nodes and the table.
+    /// The tier, the table and the nodes.
     pub places: Vec<Place>,
     /// The groups that had passed a record at the request.
     pub passed_groups: Vec<String>,
@@ -95,13 +97,13 @@ pub struct ReceiptEntry {
     pub with_older_values: bool,
 }
 
-/// The state of an erasure on a node or in the table.
+/// The state of an erasure on a node, in the tier or in the table.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Place {
-    /// `broker`, `witness` or `table`.
+    /// `broker`, `witness`, `tier` or `table`.
     pub kind: &'static str,
-    /// `None` for the table.
+    /// `None` for the tier and the table.
     pub node_id: Option<i32>,
     /// `pending`, `erased` or `disk not checked`.
     pub state: State,
@@ -120,10 +122,11 @@ impl Receipt {
         let (request, finished_ms) = (&erasure.request, Some(erasure.completed_ms).filter(|time| *time >= 0));
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
         let limits = [
-            Some(if places.iter().any(|place| place.node_id.is_none()) { FIELD_NAMES } else { NO_TABLE }),
+            Some(if places.iter().any(|place| place.kind == "table") { FIELD_NAMES } else { NO_TABLE }),
             (!request.has_all_groups).then_some(UNKNOWN_GROUPS),
             places.iter().any(|place| place.state == State::NotChecked).then_some(UNCHECKED_DISKS),
             places.iter().any(|place| !place.strays.is_empty()).then_some(STRAYS),
+            erasure.places.iter().any(|place| place.keeps_versions).then_some(OLD_VERSIONS),
         ];
         Receipt {
             id: request.erasure_id.to_string(),
@@ -151,8 +154,13 @@ fn entry(&ErasureEntry { partition, offset, timestamp, key_hash, .. }: &ErasureE
 }
 
 fn place(place: &ErasurePlace, flags: &str) -> Place {
-    let node_id = Some(place.node_id).filter(|id| *id != ErasurePlace::TABLE);
-    let kind = node_id.map_or("table", |_| if place.is_witness { "witness" } else { "broker" });
+    let node_id = Some(place.node_id).filter(|id| *id >= 0);
+    let kind = match place.node_id {
+        ErasurePlace::TABLE => "table",
+        ErasurePlace::TIER => "tier",
+        _ if place.is_witness => "witness",
+        _ => "broker",
+    };
     let time_ms = Some(place.time_ms).filter(|time| *time >= 0);
     let (state, time_ms) = match place.state {
         ErasurePlace::ERASED => (State::Erased, time_ms),

@@ -23,6 +23,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::log_dirs::directories::{Directories, OpenDirectory};
 use crate::node::Node;
+use crate::partitions::Partitions;
+use crate::partitions::tier::Tier;
 
 /// The first pause after an obstacle. An active segment under load closes with the next append.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
@@ -76,14 +78,16 @@ impl Erasures {
 }
 
 /// Removes the bytes of the erasures and confirms them, until the broker stops.
-pub(crate) fn start(node: &Arc<Node>, erasures: &Arc<Erasures>, directories: &Arc<Directories>) {
-    let eraser = Eraser { node: Arc::clone(node), directories: Arc::clone(directories), outcomes: BTreeMap::new() };
-    node.spawn_until_stop(eraser.run(Arc::clone(erasures)));
+pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, directories: &Arc<Directories>) {
+    let (directories, tier) = (Arc::clone(directories), Arc::clone(&partitions.tier));
+    let eraser = Eraser { node: Arc::clone(node), directories, tier, outcomes: BTreeMap::new() };
+    node.spawn_until_stop(eraser.run(Arc::clone(&partitions.erasures)));
 }
 
 struct Eraser {
     node: Arc<Node>,
     directories: Arc<Directories>,
+    tier: Arc<Tier>,
     /// The result of the last attempt, by erasure id.
     outcomes: BTreeMap<Uuid, Outcome>,
 }
@@ -160,9 +164,14 @@ impl Eraser {
             Outcome::Blocked(format!("the log directory {} is offline. {advice}", directory.absolute_path().display()))
         });
         let mut groups = BTreeMap::<&Outcome, Vec<Uuid>>::new();
-        for id in topic.ids() {
-            let is_awaited = self.is_awaited(id);
-            let own = self.outcomes.get(&id).filter(|outcome| outcome.is_news(is_awaited, is_lasting));
+        let (uploading, mut is_final) =
+            (Outcome::Busy("an earlier upload to the tier is still running".to_owned()), true);
+        for request in &topic.requests {
+            let (id, is_awaited) = (request.erasure_id, self.is_awaited(request.erasure_id));
+            let is_uploading = is_awaited && self.is_removed(id) && self.tier.can_copy(&self.node, request);
+            is_final &= !is_uploading;
+            let own = if is_uploading { Some(&uploading) } else { self.outcomes.get(&id) };
+            let own = own.filter(|outcome| outcome.is_news(is_awaited, is_lasting));
             if let Some(outcome) = offline.as_ref().filter(|_| is_awaited).or(own) {
                 groups.entry(outcome).or_default().push(id);
             }
@@ -174,7 +183,7 @@ impl Eraser {
                 }
             }
         }
-        true
+        is_final
     }
 
     fn confirmation(&self, erasure_ids: &[Uuid], outcome: &Outcome) -> ConfirmErasureRequest {

@@ -360,3 +360,36 @@ fn an_obstacle_reveals_an_unregistered_location_before_and_after_the_completion(
         assert!(confirm(cluster, &[]) && report(cluster, &confirmation(TABLE, "a delayed request")) == 0);
     }
 }
+
+fn set_tiered(cluster: &mut TestCluster, is_tiered: bool) {
+    cluster.apply(&[TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered }.into()]);
+}
+
+#[test]
+fn the_tier_confirms_only_after_all_brokers_and_all_its_partitions() {
+    let (cluster, last) = (&mut cluster(), confirmation(ErasurePlace::TIER, ""));
+    let rewritten = |number| ConfirmErasureRequest { tier_partitions: vec![number], ..last.clone() };
+    set_tiered(cluster, true);
+    erase(cluster, &request());
+    assert!(!confirm(cluster, &[1, WITNESS]));
+    assert_eq!(report(cluster, &rewritten(0)), 0, "broker 2 can still upload");
+    assert!(!confirm(cluster, &[2]));
+    assert_eq!([&last, &rewritten(1), &rewritten(0), &rewritten(0)].map(|it| report(cluster, it)), [0, 0, 1, 0]);
+    assert_eq!(report(cluster, &confirmation(ErasurePlace::TIER, "no store")), 1);
+    assert!(!confirm(cluster, &[]));
+    report(cluster, &ConfirmErasureRequest { keeps_versions: true, ..last });
+    assert!(confirm(cluster, &[]) && receipt(cluster).places[0].keeps_versions);
+    assert_eq!(report(cluster, &confirmation(ErasurePlace::TIER, "a late obstacle")), 0);
+}
+
+#[test]
+fn an_erasure_waits_for_a_former_folder_but_not_for_a_later_one() {
+    for (before, after) in [(&[true, false][..], None), (&[true], Some(false)), (&[], Some(true))] {
+        let cluster = &mut cluster();
+        before.iter().for_each(|is_tiered| set_tiered(cluster, *is_tiered));
+        erase(cluster, &request());
+        after.into_iter().for_each(|is_tiered| set_tiered(cluster, is_tiered));
+        assert_eq!(confirm(cluster, &[1, 2, WITNESS]), before.is_empty());
+        assert!(before.is_empty() || confirm(cluster, &[ErasurePlace::TIER]));
+    }
+}

@@ -10,6 +10,7 @@
 //! 5. In a share group (KIP-932), the heartbeat lists new partitions as initializing. `share_state` creates their state in the share
 //!    coordinators, and reports the outcome. A later heartbeat assigns them.
 
+pub(crate) mod backup;
 pub(crate) mod group_replicas;
 pub(crate) mod growth;
 pub(crate) mod share_offsets;

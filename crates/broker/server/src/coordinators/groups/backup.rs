@@ -1,0 +1,123 @@
+//! Stores the [backups](tier::backup) of the committed offsets, while the cluster has tiered topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator::{CommittedOffset, GroupCoordinatorState, LiveGroups};
+use protocol::Uuid;
+use protocol::messages::{TierGroup, TierGroupOffset, TierGroups};
+use protocol::records::key_hash;
+use store::StoreError;
+use tier::backup::{BackupName, Subject};
+use tier::{Folder, seal};
+use tokio::time::{Instant, sleep};
+
+use super::Groups;
+use crate::Broker;
+use crate::node::internal_topics::CONSUMER_OFFSETS;
+use crate::node::{Node, long_work};
+use crate::partitions::tier::{Tier, backup};
+use crate::partitions::{Partition, ServedPartitions};
+
+/// A new coordinator must not wait for a whole interval, and neither must a failed write.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The groups that one turn of the coordinator's lock copies.
+const SLICE_GROUPS: usize = 100;
+
+pub(crate) fn start(broker: &Broker) {
+    let (node, groups) = (Arc::clone(&broker.node), Arc::clone(&broker.coordinators.groups));
+    let writer = OffsetWriter { node, groups, served: Arc::clone(&broker.partitions.served), stored: BTreeMap::new() };
+    broker.node.spawn_until_stop(writer.run(Arc::clone(&broker.partitions.tier)));
+}
+
+struct OffsetWriter {
+    node: Arc<Node>,
+    groups: Arc<Groups>,
+    served: Arc<ServedPartitions>,
+    /// By partition of `__consumer_offsets`.
+    stored: BTreeMap<i32, Stored>,
+}
+
+struct Stored {
+    leader_epoch: i32,
+    /// Of the offsets. Idle consumers commit the same offsets again, so the end of the log shows no change.
+    hash: Uuid,
+    compared_at: Instant,
+}
+
+impl OffsetWriter {
+    async fn run(mut self, tier: Arc<Tier>) {
+        let (node, mut published) = (Arc::clone(&self.node), self.node.published.clone());
+        loop {
+            let Some(folder) = backup::folder(&node, &node.published().image) else {
+                self.stored.clear();
+                let Ok(_) = published.wait_for(|it| backup::folder(&node, &it.image).is_some()).await else { return };
+                continue;
+            };
+            let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
+            match self.round(&folder, interval).await {
+                Ok(false) => {}
+                Ok(true) => backup::delete_old(&node, &tier, &folder).await,
+                Err(error) => tier.report(&node, &folder, &error.into()),
+            }
+            sleep(CHECK_INTERVAL.min(interval)).await;
+        }
+    }
+
+    /// Returns whether it has stored a backup.
+    async fn round(&mut self, folder: &Folder, interval: Duration) -> Result<bool, StoreError> {
+        let (mut has_stored, compared_at) = (false, Instant::now());
+        for number in self.groups.partitions_led() {
+            let Some(led) = self.led(number).filter(|led| led.log.log_end_offset() > 0) else { continue };
+            let known = self.stored.get(&number).filter(|known| known.leader_epoch == led.leader_epoch);
+            if known.is_some_and(|known| compared_at < known.compared_at + interval) {
+                continue;
+            }
+            let Some((groups, hash)) = long_work::run_blocking(|| self.read(number, led.leader_epoch)) else {
+                continue;
+            };
+            if known.is_none_or(|known| known.hash != hash) {
+                let (epoch, offset) = (led.leader_epoch, led.log.log_end_offset());
+                let key = folder.key(BackupName { subject: Subject::Groups(number), epoch, offset });
+                self.node.tier_store()?.put(&key, seal(&groups)).await?;
+                has_stored = true;
+            }
+            self.stored.insert(number, Stored { leader_epoch: led.leader_epoch, hash, compared_at });
+        }
+        Ok(has_stored)
+    }
+
+    fn led(&self, number: i32) -> Option<Arc<Partition>> {
+        self.served.get(self.node.published().image.topics.by_name(CONSUMER_OFFSETS)?.id, number)
+    }
+
+    /// Returns a backup and the hash of its offsets. `None` while the log loads, and after this leader epoch.
+    fn read(&self, number: i32, leader_epoch: i32) -> Option<(TierGroups, Uuid)> {
+        let mut all = TierGroups::default();
+        loop {
+            let after = all.groups.last().map(|group| group.group_id.as_str());
+            // A partition without a coordinator yields the default, which must not pass for a partition without groups.
+            match self.groups.peek(number, |state, live| Some(slice(state, live, after)))?? {
+                slice if slice.is_empty() => break,
+                slice => all.groups.extend(slice),
+            }
+        }
+        self.led(number).filter(|led| led.leader_epoch == leader_epoch)?;
+        all.groups.retain(|group| !group.offsets.is_empty());
+        let hash = key_hash(Uuid::ZERO, &seal(&all));
+        Some((TierGroups { time_ms: self.node.host.clock.now_ms(), ..all }, hash))
+    }
+}
+
+fn slice(state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<TierGroup> {
+    Vec::from_iter(state.summaries(live, after).take(SLICE_GROUPS).map(|(group, offsets)| TierGroup {
+        group_id: group.id.to_string(),
+        offsets: offsets.into_iter().flat_map(|offsets| offsets.iter()).map(copy).collect(),
+    }))
+}
+
+fn copy((topic, partition, committed): (&str, i32, &CommittedOffset)) -> TierGroupOffset {
+    let CommittedOffset { topic_id, offset, metadata, .. } = committed.clone();
+    TierGroupOffset { topic: topic.to_owned(), topic_id, partition, offset, metadata }
+}

@@ -1,0 +1,174 @@
+//! Leads an erasure through the tier.
+//!
+//! 1. A broker confirms its own place only after its [`Write`]s from before the erasure have ended.
+//! 2. When all brokers have confirmed, no new copy can arise. Each leader [rewrites](super::rewrite) its folder, and confirms the partition.
+//! 3. The caretaker deletes the topic's former folders, stores a backup that has the erasure, and confirms the tier.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use host::threads::Mutex;
+use metadata::{Erasure, Erasures, Image};
+use protocol::Uuid;
+use protocol::messages::{ConfirmErasureRequest, ErasurePlace, ErasureRecord};
+use protocol::records::ErasedRecords;
+use quorum::CommittedImage;
+use store::StoreError;
+use tokio::time::sleep;
+
+use super::leader::Leader;
+use super::{Tier, backup, deletion};
+use crate::node::Node;
+use crate::partitions::replication::PartitionId;
+
+/// The partitions that finish within this time share a confirmation.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY: Duration = Duration::from_secs(2);
+
+/// The erasures of a leader's partition.
+#[derive(Default)]
+pub(super) struct Work {
+    pub(super) due: Vec<Arc<ErasureRecord>>,
+    pub(super) done: Vec<Uuid>,
+    /// Why the last attempt has failed, until it is sent to the controller.
+    pub(super) obstacle: Option<String>,
+    /// The uptime before which the uploads have their turn, after a failure. Otherwise 0.
+    pub(super) retry_ms: i64,
+}
+
+/// A running write of records to the store. It lasts until it is dropped.
+pub(super) struct Write {
+    id: PartitionId,
+    /// The erasures that the logs obeyed when the write began.
+    obeyed: Erasures,
+}
+
+/// The running writes of a broker.
+pub(super) type Writes = Mutex<Vec<Weak<Write>>>;
+
+impl Write {
+    /// Returns the records that this write must leave out.
+    pub(super) fn erased(&self) -> ErasedRecords {
+        records_of(self.id, self.obeyed.iter().map(|erasure| &erasure.request))
+    }
+
+    /// Returns when an erasure waits for the end of this write.
+    pub(super) async fn outdated(&self, node: &Node) {
+        let waits = |erasure: &Erasure| erasure.awaits(node.id) && self.can_copy(&erasure.request);
+        let _ = node.published.clone().wait_for(|it| it.image.erasures.iter().any(waits)).await;
+    }
+
+    fn can_copy(&self, request: &ErasureRecord) -> bool {
+        request.topic_id == self.id.0
+            && self.obeyed.get(request.erasure_id).is_none()
+            && request.entries.iter().any(|entry| entry.partition == self.id.1)
+    }
+}
+
+pub(super) fn records_of<'a>(id: PartitionId, requests: impl Iterator<Item = &'a Arc<ErasureRecord>>) -> ErasedRecords {
+    let entries = requests.filter(|request| request.topic_id == id.0).flat_map(|request| &request.entries);
+    ErasedRecords::new(id.0, entries.filter(|entry| entry.partition == id.1))
+}
+
+impl Leader {
+    /// Call it before reading the records.
+    pub(super) fn begin_write(&self) -> Arc<Write> {
+        let mut writes = self.tier.writes.lock();
+        let write = Arc::new(Write { id: self.term.id, obeyed: self.node.published().image.erasures.clone() });
+        writes.retain(|write| write.strong_count() > 0);
+        writes.push(Arc::downgrade(&write));
+        write
+    }
+}
+
+impl Tier {
+    /// Whether a running or a future write of this broker can still copy the records of an erasure.
+    pub(crate) fn can_copy(&self, node: &Node, request: &ErasureRecord) -> bool {
+        let (writes, image) = (self.writes.lock(), &node.published().image);
+        (image.tiers.id().is_some() && image.erasures.get(request.erasure_id).is_none())
+            || writes.iter().filter_map(Weak::upgrade).any(|write| write.can_copy(request))
+    }
+}
+
+/// Runs until the node stops. It has a timer only while an erasure waits for nothing before the tier.
+pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
+    let mut published = node.published.clone();
+    while let Ok(seen) = published.wait_for(|committed| due(&committed.image).next().is_some()).await {
+        for report in exchange_with_leaders(&tier, &seen.image) {
+            // The next round repeats a lost confirmation.
+            let _ = node.confirm_erasure(report).await;
+        }
+        let rewritten = due(&seen.image).filter(|(_, partitions)| partitions.is_empty());
+        let rewritten = Vec::from_iter(rewritten.map(|(request, _)| &**request));
+        if !rewritten.is_empty() && seen.image.cluster.tier_caretaker() == Some(node.id) {
+            confirm_tier(&node, &tier, &seen, &rewritten).await;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn due(image: &Image) -> impl Iterator<Item = (&Arc<ErasureRecord>, &[i32])> {
+    image.erasures.iter().filter_map(|it| Some((&it.request, controller::partitions_to_rewrite(image, it)?)))
+}
+
+fn report_for(requests: &[&ErasureRecord]) -> ConfirmErasureRequest {
+    let erasure_ids = requests.iter().map(|request| request.erasure_id).collect();
+    ConfirmErasureRequest { erasure_ids, node_id: ErasurePlace::TIER, ..Default::default() }
+}
+
+/// Gives the leaders of this broker their work, and returns their results.
+fn exchange_with_leaders(tier: &Tier, image: &Image) -> Vec<ConfirmErasureRequest> {
+    let (leaders, mut reports, mut blocked) = (tier.leaders.progress.lock().clone(), Vec::new(), Vec::new());
+    for (request, partitions) in due(image) {
+        let mut report = report_for(&[request]);
+        for (number, leader) in partitions.iter().filter_map(|it| Some((*it, leaders.get(&(request.topic_id, *it))?))) {
+            let mut progress = leader.lock();
+            if progress.erasures.done.contains(&request.erasure_id) {
+                report.tier_partitions.push(number);
+                continue;
+            }
+            if progress.erasures.due.iter().all(|known| known.erasure_id != request.erasure_id) {
+                progress.erasures.due.push(Arc::clone(request));
+            }
+            progress.has_work.notify_one();
+            if let Some(obstacle) = &progress.erasures.obstacle {
+                report.obstacle = format!("{}-{number}: {obstacle}", request.topic_name);
+                blocked.push(leader);
+            }
+        }
+        reports.extend(Some(report).filter(|it| !(it.tier_partitions.is_empty() && it.obstacle.is_empty())));
+    }
+    blocked.into_iter().for_each(|leader| leader.lock().erasures.obstacle = None);
+    reports
+}
+
+async fn confirm_tier(node: &Node, tier: &Tier, seen: &CommittedImage, requests: &[&ErasureRecord]) {
+    let report = match finish(node, tier, seen, requests).await {
+        Ok(None) => return,
+        Ok(Some(keeps_versions)) => ConfirmErasureRequest { keeps_versions, ..report_for(requests) },
+        Err(error) => ConfirmErasureRequest { obstacle: error.to_string(), ..report_for(requests) },
+    };
+    let has_failed = !report.obstacle.is_empty();
+    if node.confirm_erasure(report).await.is_err() || has_failed {
+        sleep(RETRY).await;
+    }
+}
+
+/// Returns whether the store keeps old versions, or `None` if the metadata was outdated.
+async fn finish(
+    node: &Node,
+    tier: &Tier,
+    seen: &CommittedImage,
+    requests: &[&ErasureRecord],
+) -> Result<Option<bool>, StoreError> {
+    let tiers = &seen.image.tiers;
+    // An upload can have ended after the first deletion of a folder.
+    for former in Vec::from_iter(tiers.deletions().filter(|it| requests.iter().any(|r| r.topic_id == it.topic_id))) {
+        if !deletion::sweep(node, tiers, former).await? {
+            return Ok(None);
+        }
+    }
+    // The store can still complete a write that has timed out. A restore then needs the erasure.
+    backup::store_metadata(node, tier, seen).await?;
+    node.tier_store()?.keeps_versions().await.map(Some)
+}

@@ -1,0 +1,174 @@
+//! Copies a leader's committed records above the tier's end into [pieces](::tier::pieces), for a restore.
+//!
+//! Nothing that delays an upload delays a piece: neither the quota, nor another upload, nor an open transaction.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::tier::pieces::{self, PIECE_BYTES, PieceName};
+use ::tier::seal;
+use bytes::Bytes;
+use protocol::messages::{TierEpoch, TierPiece};
+use storage::{ExportError, Log};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
+
+use super::TierError;
+use super::leader::{Leader, on_disk};
+
+/// The pieces that a broker has in memory at once.
+const PIECES_MAX: usize = 8;
+/// A new leader checks this often whether it knows the high watermark.
+const START_PAUSE: Duration = Duration::from_millis(500);
+
+/// The partitions take turns after each piece, so that the oldest records go first.
+pub(super) struct Turns(Semaphore);
+
+impl Default for Turns {
+    fn default() -> Turns {
+        Turns(Semaphore::new(PIECES_MAX))
+    }
+}
+
+struct PieceWriter<'a> {
+    leader: &'a Leader,
+    /// The offset after the last piece of this log. `None` until a listing has shown it.
+    end: Option<i64>,
+    /// The log's end in the first round. Former leaders can have committed the records below it.
+    inherited_end: Option<i64>,
+    /// The tier's end in the previous round.
+    previous_tier_end: i64,
+    deleted_below: i64,
+}
+
+/// Never returns. An idle partition sends no requests.
+pub(super) async fn run(leader: &Leader) {
+    let mut writer = PieceWriter { leader, end: None, inherited_end: None, previous_tier_end: 0, deleted_below: 0 };
+    let mut failures = 0;
+    loop {
+        let (begin, interval) = (Instant::now(), Duration::from_millis(leader.node.config().tier.backup_interval_ms));
+        let pause = match Box::pin(writer.round()).await {
+            Ok(is_complete) => {
+                failures = 0;
+                if is_complete { interval } else { START_PAUSE }
+            }
+            Err(error) => {
+                leader.count_failure(&mut failures, &error);
+                leader.pause(failures)
+            }
+        };
+        sleep_until(begin + pause.min(interval)).await;
+    }
+}
+
+impl PieceWriter<'_> {
+    /// Returns false if the leader does not know all committed records yet.
+    async fn round(&mut self) -> Result<bool, TierError> {
+        let Some(partition) = self.leader.partition() else { return Ok(false) };
+        let (log, committed) = (&partition.log, partition.log.high_watermark());
+        match self.leader.settings(&partition).tier.is_copy_disabled {
+            true => self.end = None,
+            false => self.store_below(log, committed).await?,
+        }
+        if committed < *self.inherited_end.get_or_insert(log.log_end_offset()) {
+            return Ok(false);
+        }
+        self.delete_garbage().await.map(|()| true)
+    }
+
+    async fn store_below(&mut self, log: &Arc<Log>, committed: i64) -> Result<(), TierError> {
+        // A leader that has no records to copy inherits no pieces and no history.
+        self.end = self.end.or(Some(self.next_offset(log)).filter(|next| *next >= log.log_end_offset()));
+        while self.next_offset(log) < committed {
+            let _turn = self.leader.tier.pieces.0.acquire().await;
+            let from = self.next_offset(log);
+            self.end = Some(match self.end {
+                None => self.find_end(log, from).await?,
+                Some(_) if from >= committed => from,
+                Some(_) => self.store(log, from..committed).await?,
+            });
+        }
+        Ok(())
+    }
+
+    fn tier_end(&self) -> i64 {
+        self.leader.pointer().map_or(0, |pointer| pointer.end)
+    }
+
+    fn next_offset(&self, log: &Log) -> i64 {
+        self.end.unwrap_or(0).max(self.tier_end()).max(log.log_start_offset())
+    }
+
+    /// Continues the pieces of former leaders.
+    async fn find_end(&self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
+        let (keys, log) = (list(self.leader).await?, Arc::clone(log));
+        on_disk(move || {
+            let names = keys.iter().filter_map(|key| PieceName::parse(key));
+            let names = Vec::from_iter(names.filter(|name| name.end_offset <= log.log_end_offset()));
+            let mut closed = log.parts_from(from)?;
+            closed.pop();
+            closed.retain(|part| part.end_offset <= log.last_stable_offset());
+            let history = from..closed.last().map_or(from, |last| last.end_offset);
+            Ok(pieces::continuation(&names, &epochs_of(&log), history, closed.iter().map(|part| part.bytes).sum()))
+        })
+        .await
+    }
+
+    /// Stores the first piece of these offsets, and returns its end.
+    async fn store(&self, log: &Arc<Log>, offsets: Range<i64>) -> Result<i64, TierError> {
+        let Leader { node, folder, term, .. } = self.leader;
+        let (store, _write) = (node.tier_store()?, self.leader.begin_write());
+        let log_start_offset = self.leader.pointer().map_or(log.log_start_offset(), |pointer| pointer.start);
+        let piece = TierPiece { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
+        let (log, leader_epoch) = (Arc::clone(log), term.leader_epoch);
+        let (name, sealed) = on_disk(move || fill(piece, &log, offsets, leader_epoch)).await?;
+        store.put(&name.key(folder), sealed).await?;
+        Ok(name.end_offset)
+    }
+
+    /// Lags by one round. If a new start has moved the tier's end, a restore needs the pieces until the metadata backup has that start.
+    async fn delete_garbage(&mut self) -> Result<(), TierError> {
+        let tier_end = self.tier_end();
+        if self.deleted_below < self.previous_tier_end {
+            let _turn = self.leader.tier.pieces.0.acquire().await;
+            let mut keys = list(self.leader).await?;
+            keys.retain(|key| pieces::is_garbage(key, self.previous_tier_end));
+            self.leader.node.tier_store()?.delete(&keys).await?;
+        }
+        (self.deleted_below, self.previous_tier_end) = (self.previous_tier_end, tier_end);
+        Ok(())
+    }
+}
+
+/// Returns the keys of a partition's pieces, including unfinished ones.
+pub(super) async fn list(leader: &Leader) -> Result<Vec<String>, TierError> {
+    let listed = leader.node.tier_store()?.list(&pieces::prefix(&leader.folder)).await?;
+    Ok(listed.into_iter().map(|file| file.key).collect())
+}
+
+fn epochs_of(log: &Log) -> Vec<TierEpoch> {
+    log.epochs().iter().map(|it| TierEpoch { epoch: it.epoch, start_offset: it.start_offset }).collect()
+}
+
+/// Adds batches to a piece, and seals it. Blocks on disk I/O.
+fn fill(
+    piece: TierPiece,
+    log: &Arc<Log>,
+    offsets: Range<i64>,
+    leader_epoch: i32,
+) -> Result<(PieceName, Bytes), ExportError> {
+    // Each read proves that the leadership still lasts, so the epochs come first.
+    let (epochs, mut export) = (epochs_of(log), log.export(offsets.clone(), leader_epoch));
+    let mut batches = Vec::new();
+    while batches.len() < PIECE_BYTES
+        && let Some(run) = export.read()?
+    {
+        batches.extend_from_slice(&run);
+    }
+    let last = protocol::records::Batches::new(&batches).map_while(Result::ok).last();
+    let end_offset = last.ok_or(ExportError::Changed)?.0.next_offset();
+    let last_epoch = pieces::epoch_before(&epochs, end_offset);
+    let piece = TierPiece { high_watermark: log.high_watermark(), epochs, batches: batches.into(), ..piece };
+    Ok((PieceName { base_offset: offsets.start, end_offset, last_epoch, leader_epoch }, seal(&piece)))
+}

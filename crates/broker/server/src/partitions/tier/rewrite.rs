@@ -1,0 +1,167 @@
+//! Removes erased records from the folder of a partition. This also runs with `remote.log.copy.disable`, and ignores the upload quota.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use ::tier::erasure::{affected_chunks, affected_objects, without};
+use ::tier::pieces::PieceName;
+use ::tier::{FormatError, ObjectBuilder, ObjectName, seal, unseal, verify_chunk};
+use bytes::Bytes;
+use protocol::messages::{TierChunk, TierIndex, TierObject, TierPiece};
+use protocol::records::ErasedRecords;
+use storage::ExportError;
+use store::StoreError;
+
+use super::erasures::{Work, records_of};
+use super::leader::{Leader, on_disk};
+use super::upload::Copier;
+use super::{TierError, pieces};
+
+/// The first sweep can adopt a manifest, and the second can commit one that makes the files of a failed upload garbage.
+const SWEEPS_MAX: usize = 3;
+const RETRY_MS: i64 = 2_000;
+
+impl Copier<'_> {
+    pub(super) fn has_erasures(&self, now_ms: i64) -> bool {
+        let Work { due, retry_ms, .. } = &self.leader.progress.lock().erasures;
+        !due.is_empty() && now_ms >= *retry_ms
+    }
+
+    /// Returns when an erasure waits for its first attempt. Later attempts must not keep interrupting the uploads.
+    pub(super) async fn new_erasure(&self) {
+        while !self.has_erasures(0) {
+            self.leader.has_work.notified().await;
+        }
+    }
+
+    /// Executes all due erasures together. A failure leaves the uploads as much time as it took.
+    pub(super) async fn erase(&mut self) {
+        let Leader { node, tier, folder, term, progress, .. } = self.leader;
+        let (requests, begin_ms) = (progress.lock().erasures.due.clone(), node.host.clock.uptime_ms());
+        let outcome = self.rewrite_folder(&Arc::new(records_of(term.id, requests.iter()))).await;
+        let obstacle = outcome.inspect_err(|error| tier.report(node, folder, error)).err().map(|it| it.to_string());
+        let (work, now_ms) = (&mut progress.lock().erasures, node.host.clock.uptime_ms());
+        if obstacle.is_none() {
+            work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();
+        }
+        work.retry_ms = obstacle.as_ref().map_or(0, |_| now_ms + RETRY_MS.max(now_ms - begin_ms));
+        work.obstacle = obstacle;
+    }
+
+    async fn rewrite_folder(&mut self, erased: &Arc<ErasedRecords>) -> Result<(), TierError> {
+        let (leader, mut checked) = (self.leader, BTreeSet::new());
+        self.delete_all_garbage().await?;
+        leader.rewrite_pieces(erased).await?;
+        // A sweep can adopt a manifest with further objects.
+        loop {
+            let manifest = self.manifest(&leader.pointer().ok_or(ExportError::Changed)?).await?;
+            let mut objects = affected_objects(&manifest, erased);
+            objects.retain(|(_, object)| checked.insert(object.name.clone()));
+            if objects.is_empty() {
+                return Ok(());
+            }
+            for (from, object) in objects {
+                if leader.has_records(object, from, erased).await? {
+                    checked.insert(self.replace(object).await?);
+                }
+            }
+            self.delete_all_garbage().await?;
+        }
+    }
+
+    /// Afterwards, the folder has no object but those of the pointer's manifest.
+    async fn delete_all_garbage(&mut self) -> Result<(), TierError> {
+        for _ in 0..SWEEPS_MAX {
+            if self.sweep().await? {
+                return Ok(());
+            }
+        }
+        Err(self.undeleted.clone().unwrap_or(ExportError::Changed.into()))
+    }
+
+    /// Returns the name of the copy. Each object gets its own commit, so that the next leader continues with the others.
+    async fn replace(&mut self, old: &TierObject) -> Result<String, TierError> {
+        let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
+        let (mut manifest, name) = (self.manifest(&pointer).await?, self.next_name(&pointer));
+        let copy = self.leader.store_copy(old, name.object(old.base_offset)).await?;
+        manifest.objects.iter_mut().filter(|object| *object == old).for_each(|object| *object = copy.clone());
+        self.commit(&pointer, name, manifest).await.map(|()| copy.name)
+    }
+}
+
+impl Leader {
+    async fn has_records(
+        &self,
+        object: &TierObject,
+        from: i64,
+        erased: &Arc<ErasedRecords>,
+    ) -> Result<bool, TierError> {
+        let index = self.tier.index(&self.node, &self.folder, object).await?;
+        for chunk in affected_chunks(&index, from, erased) {
+            if self.filtered_chunk(object, chunk, erased).await?.1 {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The copy keeps the largest timestamp, so that retention does not change.
+    async fn store_copy(&self, old: &TierObject, name: ObjectName) -> Result<TierObject, TierError> {
+        let (store, index) = (self.node.tier_store()?, self.tier.index(&self.node, &self.folder, old).await?);
+        let (write, mut builder) = (self.begin_write(), ObjectBuilder::new(name));
+        let (erased, mut upload) =
+            (Arc::new(write.erased()), store.upload(&self.folder.log_key(builder.object())).await?);
+        for chunk in &index.chunks {
+            let (batches, _) = self.filtered_chunk(old, chunk, &erased).await?;
+            builder.push(&batches).map_err(damage_in(&self.folder.log_key(old)))?;
+            upload.write(batches).await?;
+        }
+        upload.finish().await?;
+        let (copy, chunks) = builder.finish(old.end_offset);
+        store.put(&self.folder.index_key(&copy), seal(&TierIndex { chunks, ..TierIndex::clone(&index) })).await?;
+        Ok(TierObject { max_timestamp: old.max_timestamp, ..copy })
+    }
+
+    /// Also returns whether the batches have changed.
+    async fn filtered_chunk(
+        &self,
+        object: &TierObject,
+        chunk: &TierChunk,
+        erased: &Arc<ErasedRecords>,
+    ) -> Result<(Bytes, bool), TierError> {
+        let (key, position) = (self.folder.log_key(object), chunk.position.cast_unsigned());
+        let range = position..position.saturating_add(chunk.bytes.unsigned_abs().into());
+        let batches = self.node.tier_store()?.get_range(&key, range).await?;
+        verify_chunk(chunk, &batches).map_err(damage_in(&key))?;
+        Ok(self.filter(&key, batches.clone(), erased).await?.map_or((batches, false), |kept| (kept, true)))
+    }
+
+    async fn filter(&self, key: &str, batches: Bytes, erased: &Arc<ErasedRecords>) -> Result<Option<Bytes>, TierError> {
+        let erased = Arc::clone(erased);
+        on_disk(move || Ok(without(&erased, &batches, storage::INFLATED_BYTES_MAX))).await?.map_err(damage_in(key))
+    }
+
+    /// A piece keeps its name, so a restore finds no hole at any time.
+    async fn rewrite_pieces(&self, erased: &ErasedRecords) -> Result<(), TierError> {
+        let (store, keys) = (self.node.tier_store()?, pieces::list(self).await?);
+        for key in ::tier::erasure::affected_pieces(keys, erased) {
+            if PieceName::parse(&key).is_none() {
+                store.delete(&[key]).await?;
+                continue;
+            }
+            let write = self.begin_write();
+            let piece: TierPiece = match store.get(&key).await.map(unseal) {
+                Err(StoreError::NotFound(_)) => continue,
+                loaded => loaded?.map_err(damage_in(&key))?,
+            };
+            if let Some(batches) = self.filter(&key, piece.batches, &Arc::new(write.erased())).await? {
+                store.put(&key, seal(&TierPiece { batches, ..piece })).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn damage_in(key: &str) -> impl Fn(FormatError) -> TierError {
+    move |error| TierError::Damaged { key: key.to_owned(), error }
+}

@@ -1,0 +1,137 @@
+//! The backups of the metadata and of the groups' offsets.
+//!
+//! The name of a backup has its position in the log that it copies. So the late write of a former writer is never the newest.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use config::{BrokerConfig, Scope, TopicConfig};
+use metadata::{Delta, Image, ResourceType};
+use protocol::messages::{ConfigRecord, MetadataRecord, TierMetadata, TierMetadataRecord};
+use protocol::{EncodeError, Uuid, metadata_record};
+
+/// The backups that stay for each subject. A running restore can have listed the older one.
+const KEPT: usize = 2;
+
+/// What a backup contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    /// A [sealed](crate::seal) `TierMetadata`.
+    Metadata,
+    /// A sealed `TierGroups`, with the groups of this partition of `__consumer_offsets`.
+    Groups(i32),
+}
+
+/// `metadata.<epoch>.<offset>` or `groups-<partition>.<epoch>.<offset>`. The order is that of the fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BackupName {
+    /// The contents.
+    pub subject: Subject,
+    /// The leader epoch of the copied log. It also rises when a recovery lowers the offset.
+    pub epoch: i32,
+    /// The end offset of the copied log.
+    pub offset: i64,
+}
+
+impl BackupName {
+    /// Takes a key or a file name. Returns `None` for any other file, also for an unfinished backup.
+    pub fn parse(key: &str) -> Option<BackupName> {
+        let mut parts = key.rsplit('/').next()?.splitn(3, '.');
+        let subject = match parts.next()? {
+            "metadata" => Subject::Metadata,
+            other => Subject::Groups(other.strip_prefix("groups-")?.parse().ok()?),
+        };
+        Some(BackupName { subject, epoch: parts.next()?.parse().ok()?, offset: parts.next()?.parse().ok()? })
+    }
+}
+
+impl fmt::Display for BackupName {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        match self.subject {
+            Subject::Metadata => write!(f, "metadata.{}.{}", self.epoch, self.offset),
+            Subject::Groups(partition) => write!(f, "groups-{partition}.{}.{}", self.epoch, self.offset),
+        }
+    }
+}
+
+/// Returns the folder of a cluster's backups, without a trailing slash.
+pub fn prefix(cluster_id: &str, tier_id: Uuid) -> String {
+    format!("{cluster_id}/backup/{tier_id}")
+}
+
+/// Returns the newest backup of each subject.
+pub fn newest(names: impl IntoIterator<Item = BackupName>) -> Vec<BackupName> {
+    by_subject(names).into_values().map(|names| names[0]).collect()
+}
+
+/// Returns the keys of a listing that newer backups replace, including unfinished files. Any broker may delete them.
+pub fn garbage(mut keys: Vec<String>) -> Vec<String> {
+    let complete = by_subject(keys.iter().filter_map(|key| BackupName::parse(key)));
+    let is_old = |name: BackupName| complete.get(&name.subject).and_then(|all| all.get(KEPT - 1)) > Some(&name);
+    keys.retain(|key| key.split('#').next().and_then(BackupName::parse).is_some_and(is_old));
+    keys
+}
+
+/// Each list starts with the newest backup.
+fn by_subject(names: impl IntoIterator<Item = BackupName>) -> BTreeMap<Subject, Vec<BackupName>> {
+    let mut subjects = BTreeMap::<_, Vec<_>>::new();
+    names.into_iter().for_each(|name| subjects.entry(name.subject).or_default().push(name));
+    subjects.values_mut().for_each(|names| names.sort_by(|a, b| b.cmp(a)));
+    subjects
+}
+
+/// Whether topics, settings, quotas, ACLs or erasures differ. Leaders and pointers change often, so their backup can wait.
+pub fn is_urgent(stored: &Image, image: &Image) -> bool {
+    let outline = |image: &Image| {
+        let topics =
+            Vec::from_iter(image.topics.iter().map(|it| (it.id, it.partition_count(), image.tiers.generation(it.id))));
+        let erasures = Vec::from_iter(image.erasures.iter().map(|it| it.request.erasure_id));
+        (image.tiers.id(), image.security.acl_fingerprint(), topics, erasures)
+    };
+    outline(stored) != outline(image) || stored.configs != image.configs || stored.quotas != image.quotas
+}
+
+/// Returns the backup of an image. It has no nodes, no credentials and no secret settings.
+///
+/// # Errors
+/// A record does not fit the image's `metadata.version`.
+pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<TierMetadata, EncodeError> {
+    // With a shorter default retention, a new cluster would delete the restored history.
+    let defaults = TopicConfig::resolve(config, &Default::default());
+    let (retention_ms, retention_bytes) =
+        (defaults.retention_ms.unwrap_or(-1), defaults.retention_bytes.map_or(-1, u64::cast_signed));
+    let mut backup = TierMetadata { time_ms, retention_ms, retention_bytes, ..Default::default() };
+    for record in image.records() {
+        match &record {
+            MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => {}
+            MetadataRecord::UserScramCredential(it) => backup.omitted.push(format!("the password of user {}", it.name)),
+            MetadataRecord::DelegationToken(_) => backup.omitted.push("delegation tokens".to_owned()),
+            MetadataRecord::Config(it) if is_secret(it) => backup.omitted.push(format!("the setting {}", it.name)),
+            _ => {
+                let version = image.features.metadata_version().record_version(&record);
+                backup.records.push(TierMetadataRecord { value: metadata_record::encode(&record, version)? });
+            }
+        }
+    }
+    backup.omitted.sort();
+    backup.omitted.dedup();
+    Ok(backup)
+}
+
+/// Only brokers have secret settings, and unknown settings that can be secret.
+fn is_secret(record: &ConfigRecord) -> bool {
+    record.resource_type == ResourceType::BROKER.0 && config::is_sensitive(Scope::Broker, &record.name)
+}
+
+/// The inverse of [`of_image`].
+///
+/// # Errors
+/// The reason why a record is unusable.
+pub fn image_of(backup: &TierMetadata) -> Result<Image, String> {
+    let mut image = Image::default();
+    for record in &backup.records {
+        let record = metadata_record::decode(&record.value).map_err(|error| error.to_string())?;
+        image.apply(&record, &mut Delta::default()).map_err(|error| error.to_string())?;
+    }
+    Ok(image)
+}

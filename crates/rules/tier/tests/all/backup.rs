@@ -1,0 +1,110 @@
+//! Pieces, backups, and the search for erased records.
+
+use config::BrokerConfig;
+use metadata::{Delta, Image, MetadataVersion, ResourceType};
+use protocol::Uuid;
+use protocol::messages::*;
+use protocol::records::ErasedRecords;
+use tier::pieces::{self, PieceName};
+use tier::{Folder, backup, erasure};
+
+fn piece(base_offset: i64, end_offset: i64, last_epoch: i32, leader_epoch: i32) -> PieceName {
+    PieceName { base_offset, end_offset, last_epoch, leader_epoch }
+}
+
+/// An unclean leader has started epoch 2 at offset 15.
+fn epochs() -> [TierEpoch; 2] {
+    [(1, 0), (2, 15)].map(|(epoch, start_offset)| TierEpoch { epoch, start_offset })
+}
+
+#[test]
+fn the_chain_follows_the_last_leader_and_ends_at_a_hole() {
+    let names =
+        [piece(0, 10, 1, 1), piece(10, 20, 1, 1), piece(20, 90, 1, 1), piece(10, 20, 2, 2), piece(21, 30, 2, 2)];
+    assert_eq!(pieces::newest(&names), Some(names[4]));
+    assert_eq!(pieces::chain(&names, 5, 1, &epochs()), [names[0], names[3]]);
+    assert_eq!(pieces::chain(&names, 17, 3, &epochs()), [], "the tier has the records of a later leader");
+}
+
+#[test]
+fn a_new_leader_continues_the_pieces_of_its_log_and_skips_only_a_large_history() {
+    let continuation = |names: &[PieceName], bytes| pieces::continuation(names, &epochs(), 0..50, bytes);
+    assert_eq!(continuation(&[piece(0, 10, 1, 1), piece(10, 20, 1, 1)], 1 << 40), 10);
+    assert_eq!([continuation(&[], 1 << 20), continuation(&[], 1 << 40)], [0, 50]);
+    assert_eq!(continuation(&[piece(50, 60, 2, 2)], 1 << 40), 60);
+}
+
+#[test]
+fn a_piece_is_garbage_only_if_the_tier_has_all_its_records() {
+    let key = piece(3, 10, -1, 1).key(&Folder::new("c", Uuid::ZERO, 0, 0));
+    assert_eq!([&key, &format!("{key}#1")].map(|it| PieceName::parse(it)), [Some(piece(3, 10, -1, 1)), None]);
+    assert!(!pieces::is_garbage(&key, 9) && pieces::is_garbage(&key, 10) && pieces::is_garbage(&(key + "#1"), 10));
+}
+
+#[test]
+fn the_late_backup_of_a_former_writer_is_garbage() {
+    let keys = [
+        "metadata.9.500",
+        "metadata.10.8#1",
+        "metadata.10.9",
+        "metadata.10.10",
+        "metadata.11.0#1",
+        "groups-3.0.1",
+        "x",
+    ];
+    let newest = backup::newest(keys.into_iter().filter_map(backup::BackupName::parse));
+    assert_eq!(Vec::from_iter(newest.iter().map(ToString::to_string)), [keys[3], keys[5]]);
+    assert_eq!(backup::garbage(keys.map(String::from).into()), keys[..2]);
+}
+
+fn with(mut image: Image, records: impl IntoIterator<Item = MetadataRecord>) -> Image {
+    records.into_iter().for_each(|record| image.apply(&record, &mut Delta::default()).expect("a valid record"));
+    image
+}
+
+fn setting(name: &str) -> MetadataRecord {
+    let (resource_type, value) = (ResourceType::BROKER.0, Some("1".into()));
+    ConfigRecord { resource_type, resource_name: String::new(), name: name.into(), value }.into()
+}
+
+fn image() -> Image {
+    let feature_level = MetadataVersion::parse("4.0").expect("a release").0;
+    let records = [
+        FeatureLevelRecord { name: "metadata.version".into(), feature_level }.into(),
+        TopicRecord { name: "t".into(), ..Default::default() }.into(),
+        TierTopicRecord { is_tiered: true, ..Default::default() }.into(),
+        TierPointerRecord::default().into(),
+        ProducerIdsRecord { next_producer_id: 7, ..Default::default() }.into(),
+        ErasureRecord::default().into(),
+        setting("log.retention.ms"),
+    ];
+    with(Image::default(), records)
+}
+
+#[test]
+fn a_backup_has_the_image_without_its_secrets() {
+    let settings = ["listener.name.a.ssl.key.password", "rsm.config.secret_access_key", "unknown"].map(setting);
+    let credentials = [UserScramCredentialRecord::default().into(), DelegationTokenRecord::default().into()];
+    let (config, _) = BrokerConfig::new(&BrokerConfig::standalone("/data".as_ref())).unwrap();
+    let stored = backup::of_image(&with(with(image(), settings), credentials), &config, 0).unwrap();
+    assert_eq!((backup::image_of(&stored), stored.omitted.len()), (Ok(image()), 5));
+}
+
+#[test]
+fn a_new_pointer_can_wait_for_its_backup_but_settings_and_erasures_cannot() {
+    let pointer = TierPointerRecord { partition: 1, ..Default::default() };
+    let erasure = ErasureRecord { erasure_id: Uuid([1; 16]), ..Default::default() };
+    let changes = [pointer.into(), erasure.into(), setting("log.retention.bytes")];
+    assert_eq!(changes.map(|record| backup::is_urgent(&image(), &with(image(), [record]))), [false, true, true]);
+}
+
+#[test]
+fn an_erasure_searches_only_its_files_and_those_that_can_begin_inside_a_batch() {
+    let erased = ErasedRecords::new(Uuid::ZERO, &[4, 20].map(|offset| ErasureEntry { offset, ..Default::default() }));
+    let ranges = [(5, 10), (10, 20), (20, 30), (30, 40)];
+    let objects = ranges.map(|(base_offset, end_offset)| TierObject { base_offset, end_offset, ..Default::default() });
+    let manifest = TierManifest { objects: objects.to_vec(), ..Default::default() };
+    assert_eq!(erasure::affected_objects(&manifest, &erased), [(0, &objects[0]), (20, &objects[2])]);
+    let keys = ranges.map(|(base, end)| format!("{base}.{end}.0.0.piece#1"));
+    assert_eq!(erasure::affected_pieces(keys.to_vec(), &erased), [&*keys[0], &keys[2]]);
+}

@@ -1,0 +1,129 @@
+"""What the store has for a restore, and what an erasure removes from it."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+from tests.harness.checks import check, same
+from tests.harness.erasures import contains, copies, erase_offsets, receipt
+from tests.storage.tiering.tiers import LATEST_TIERED, History, TieredCluster
+from tests.storage.tiering.total_loss import restore
+
+QUOTA = "remote.log.manager.copy.max.bytes.per.second"
+
+
+def add_secret(topic, codec="none"):
+    """Writes ten records. Returns the offset and the unique key of the fifth, which `expected` lacks."""
+    secret = f"secret-{topic.name}-{topic.count}.".encode()
+    producer = topic.cluster.producer(**{"compression.type": codec, "linger.ms": 100})
+    reports = []
+    for key in [b"other"] * 4 + [secret] + [b"other"] * 5:
+        producer.produce(topic.name, b"." * 100, key, on_delivery=lambda _, message: reports.append(message))
+    producer.list_topics(topic.name)
+    producer.flush()
+    topic.count += 10
+    topic.expected |= {it.offset(): it.value() for it in reports if it.key() != secret}
+    return reports[4].offset(), secret
+
+
+def holders(topic, secret, suffix=""):
+    return [key for key in topic.objects(suffix) if contains(topic.cluster.store.read(key), secret)]
+
+
+def tier_of(node, erasure_id):
+    return next((place for place in receipt(node, erasure_id).get("places", []) if place["kind"] == "tier"), {})
+
+
+def wait_until_erased(topic, erasure_id, *secrets):
+    node = topic.cluster.running_brokers()[0]
+    topic.cluster.until(lambda: receipt(node, erasure_id).get("state") == "complete", f"the erasure in {topic.name} is complete")
+    same([holders(topic, it) + copies(it, *topic.cluster.nodes) for it in secrets], [[]] * len(secrets))
+
+
+def erasure(cluster):
+    """an erasure rewrites only its objects and pieces, also with remote.log.copy.disable, and no restore brings a record back"""
+    topic = History(cluster, "erased").add(100)
+    old, in_object = add_secret(topic, "zstd")
+    topic.add(100).wait_until_only_in_tier().keep_local()
+    new, in_piece = add_secret(topic)
+    cluster.until(lambda: holders(topic, in_piece, ".piece"), "a piece has the record")
+    topic.configure({"remote.log.copy.disable": "true"})
+    before, (affected,), (piece,) = set(topic.objects(".log")), holders(topic, in_object, ".log"), holders(topic, in_piece)
+    unfiltered = cluster.store.read(piece)
+    # Failed writes leave such files. This object has the number of the next manifest.
+    folder, _, manifest = topic.objects(".manifest")[-1].rpartition("/")
+    for key in (f"{piece}#1", f"{folder}/{new:020}.{int(manifest[:10]) + 1}.{0:016}.log"):
+        (cluster.store.path / key).write_bytes(unfiltered)
+    (erasure_id,) = erase_offsets(topic.leader(), topic.name, [old, new])
+    wait_until_erased(topic, erasure_id, in_object, in_piece)
+    same(before - set(topic.objects()), {affected})
+    topic.check_records()
+    cluster.kill()
+    # The store completes a write that had timed out.
+    (cluster.store.path / piece).write_bytes(unfiltered)
+    with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as topic.cluster:
+        restore(topic.cluster)
+        same(holders(topic.check_records(), in_piece), [piece])
+
+
+def pending_erasures(cluster):
+    """a pending erasure covers a topic that is deleted, or whose tiering is switched off or on"""
+    def prepare(name):
+        topic = History(cluster, name, [1, 2], {"remote.storage.enable": "false"} if name == "on" else {})
+        offset, secret = add_secret(topic)
+        check(name == "on" or holders(topic.wait_until_only_in_tier(), secret), "the tier lacks the record")
+        return topic, offset, secret
+    with ThreadPoolExecutor() as pool:
+        topics, offsets, secrets = zip(*pool.map(prepare, ["deleted", "off", "on"]))
+    cluster[3].kill()
+    ids = [erase_offsets(cluster[1], topic.name, [offset])[0] for topic, offset in zip(topics, offsets)]
+    cluster.until(lambda: "brokers must confirm" in tier_of(cluster[1], ids[0]).get("obstacle", ""), "the tier waits for broker 3")
+    topics[0].delete()
+    topics[1].configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
+    topics[2].configure({"remote.storage.enable": "true"})
+    topics[2].wait_until_only_in_tier().check_records()
+    cluster.start()
+    for arguments in zip(topics, ids, secrets):
+        wait_until_erased(*arguments)
+
+
+def throttled(cluster):
+    """pieces pass a throttled upload, an open transaction and a new leader, and an erasure does not wait for the quota"""
+    def is_restorable():
+        return restore(cluster, "--dry-run")[1].get((topic.name, 0), 0) > max(topic.expected)
+    cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", f"{QUOTA}=1000")
+    topic = History(cluster, "throttled")
+    offset, secret = add_secret(topic)
+    topic.add(400, 50_000)
+    producer = cluster.transactional_producer("open")
+    producer.begin_transaction()
+    topic.send(producer, 1)
+    topic.add(10)
+    cluster.until(lambda: any("/metadata." in key for key in cluster.store.keys()) and is_restorable(), "the pieces have all records")
+    topic.leader().kill()
+    topic.leader()
+    topic.add(10)
+    cluster.until(is_restorable, "the next leader continues the pieces")
+    bases = [key.rpartition("/")[2][:20] for key in topic.objects(".piece")]
+    same(len(set(bases)), len(bases))
+    cluster.start()
+    wait_until_erased(topic, erase_offsets(topic.leader(), topic.name, [offset])[0], secret)
+    check(topic.offset(LATEST_TIERED) < 400, "the quota has not delayed the upload")
+    cluster.yeoul("configs", "--alter", "--broker-defaults", "--delete-config", QUOTA)
+    producer.abort_transaction()
+    same(holders(topic.wait_until_only_in_tier().wait_until_no_garbage().check_records(), secret), [])
+    cluster.until(lambda: sum("/metadata." in key for key in cluster.store.keys()) == 2, "two metadata backups remain")
+
+
+def outage(cluster):
+    """an erasure stays pending without the store, and its receipt names the error and a bucket's old versions"""
+    topic, node = History(cluster, "versioned").keep_local(), cluster[1]
+    for has_versions in (False, True):
+        offset, secret = add_secret(topic)
+        cluster.until(lambda: holders(topic, secret), "the store has the record")
+        node.link.is_down = True
+        (erasure_id,) = erase_offsets(node, topic.name, [offset])
+        cluster.until(lambda: "versioned-0: " in (tier_of(node, erasure_id).get("obstacle") or ""), "the receipt has the error")
+        node.link.is_down = False
+        wait_until_erased(topic, erasure_id, secret)
+        same("this bucket keeps" in str(receipt(node, erasure_id)["notCovered"]), has_versions)
+        enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
+        cluster.store.request("PUT", "?versioning=", "-H", "Content-Type: text/xml", "--data", enabled).check_returncode()
