@@ -41,6 +41,8 @@ struct Stop {
     position: u64,
     /// Base offset of the batch at this position if it was read, or the end of the previous batch if it is damaged.
     next_offset: Option<i64>,
+    /// The last offset of that batch, if no previous batch has confirmed its offsets.
+    unconfirmed: Option<i64>,
     is_damaged: bool,
 }
 
@@ -185,13 +187,15 @@ impl Segment {
         let limit = position.saturating_add(max_bytes).min(end_position);
         let is_checked = !self.state.read().unchecked.overlaps(&(position..limit));
         if is_checked && limit == end_position {
-            return Ok(Stop { position: end_position, next_offset: None, is_damaged: false });
+            return Ok(Stop { position: end_position, next_offset: None, unconfirmed: None, is_damaged: false });
         }
         let hint = if is_checked { self.offset_floor(|entry| u64::from(entry.position) <= limit)? } else { None };
         if let Some(entry) = hint.filter(|entry| u64::from(entry.position) > position) {
             match last_end(Ordered::at_entry(self, Some(entry), end_position)?, limit) {
                 // The index may be damaged although the log is not.
                 Ok(Stop { is_damaged: true, .. }) | Err(SegmentError::Corrupt { .. }) => {}
+                // A later read at a flipped, lower offset would resume at this batch, and skip records.
+                Ok(Stop { unconfirmed: Some(last), .. }) if last != self.offset_of(&entry) => {}
                 stop => return stop,
             }
         }
@@ -433,11 +437,12 @@ fn last_end(mut batches: Ordered<'_>, limit: u64) -> Result<Stop, SegmentError> 
         match batches.next() {
             Ok(Some((_, header))) if batches.position() <= limit => end_offset = Some(header.next_offset()),
             Err(SegmentError::Corrupt { .. }) if end_offset.is_some() => {
-                return Ok(Stop { position, next_offset: end_offset, is_damaged: true });
+                return Ok(Stop { position, next_offset: end_offset, unconfirmed: None, is_damaged: true });
             }
             beyond => {
-                let next_offset = beyond?.map(|(_, header)| header.base_offset);
-                return Ok(Stop { position, next_offset, is_damaged: false });
+                let (next_offset, last_offset) = beyond?.map(|(_, it)| (it.base_offset, it.last_offset())).unzip();
+                let unconfirmed = last_offset.filter(|_| end_offset.is_none());
+                return Ok(Stop { position, next_offset, unconfirmed, is_damaged: false });
             }
         }
     }
