@@ -80,6 +80,13 @@ struct Aborted {
     wants_proof: bool,
 }
 
+fn merged(mut entries: Vec<AbortedTransaction>, recent: Vec<AbortedTransaction>) -> Vec<AbortedTransaction> {
+    entries.extend(recent);
+    entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
+    entries.dedup_by_key(|entry| entry.last_offset);
+    entries
+}
+
 impl Log {
     /// Replaces the producer state. Readers that see its last stable offset also see whether it is proven.
     pub(super) fn set_producers(&self, writer: &mut Writer, producers: Producers) {
@@ -157,10 +164,22 @@ impl Log {
             Some(entries) => Aborted { entries, ..Aborted::default() },
             None => scan()?,
         };
-        found.entries.extend(recent);
-        found.entries.sort_unstable_by_key(|entry| (entry.last_offset, entry.first_offset));
-        found.entries.dedup_by_key(|entry| entry.last_offset);
+        found.entries = merged(found.entries, recent);
         Ok(found)
+    }
+
+    /// Returns all aborted transactions that overlap the offsets, or `None` until the indexes are proven. A scan would miss a transaction
+    /// that is open there without a record.
+    pub(super) fn proven_aborted(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
+        if self.aborted.unproven_below() > 0 {
+            self.queue_proof(Rebuild::Proof);
+            return Ok(None);
+        }
+        let recent = self.aborted.overlapping(from, to);
+        if !self.is_below_tail(from) {
+            return Ok(Some(recent));
+        }
+        Ok(self.in_segments(|| self.find_in_indexes(from, to))?.map(|indexed| merged(indexed, recent)))
     }
 
     /// Returns `None` if one of the necessary indexes has no proof, or is missing with its segment.

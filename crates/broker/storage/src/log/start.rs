@@ -15,10 +15,16 @@ impl Log {
     /// `Refused` if the offset is out of range, or the topic is only compacted. `Storage` with a refusal if the log is closed or being
     /// truncated, or the journal has failed. A full disk alone is no error, because the journal has a reserve. No record is deleted.
     pub fn delete_records(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, DeletionError> {
+        Ok(self.submit_start(self.requested_start(offset)?)?)
+    }
+
+    /// Returns the offset below which [`delete_records`](Log::delete_records) would delete.
+    ///
+    /// # Errors
+    /// `Refused`, as there.
+    pub fn requested_start(&self, offset: i64) -> Result<i64, DeletionError> {
         let config = self.config.load();
-        let compacted_only = config.compacted && !config.retention.delete;
-        let start = requested_start(offset, compacted_only, self.high_watermark())?;
-        Ok(self.submit_start(start)?)
+        Ok(requested_start(offset, config.compacted && !config.retention.delete, self.high_watermark())?)
     }
 
     /// Advances the log start offset of a follower to that of its leader, and the high watermark with it. Returns the same as

@@ -119,3 +119,10 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
     assert_eq!((log.log_start_offset(), log.id()), (0, &id("t", 0)));
     assert_eq!(read_records(&log), rows());
 }
+
+#[sim::test]
+fn old_messages_are_exported_unchanged() {
+    let running = RunningLog::open(&disk(), 2, NOW_MS, settings(false));
+    let export = |offsets| crate::exports::export(&running.log, offsets).unwrap().0;
+    assert_eq!([export(0..4), export(4..END)].concat(), SEGMENT);
+}

@@ -790,3 +790,16 @@ fn a_proof_warns_of_a_missed_transaction_but_not_of_one_that_retention_has_short
         assert!(is_logged(MISSED) && !is_logged(SHORTENED));
     });
 }
+
+#[test]
+fn an_export_waits_for_the_rebuild_of_a_damaged_index() {
+    scheduled(|disk| {
+        fill_and_close(disk);
+        damage_all(disk, names::TRANSACTION_INDEX, shorten);
+        let running = start(disk);
+        let aborted = || running.log.export(0..40, info().leader_epoch).aborted();
+        assert!(matches!(aborted(), Err(storage::ExportError::Unproven)));
+        wait_until("the indexes are rebuilt", || aborted().is_ok());
+        assert_eq!(aborted().unwrap().len(), 10);
+    });
+}

@@ -15,8 +15,10 @@ use tokio::time::Instant;
 use crate::Broker;
 use crate::api::{Call, Handle};
 use crate::network::Started;
+use crate::node::Node;
 use crate::node::internal_topics::is_internal;
 use crate::partitions::Partition;
+use crate::partitions::tier::retention::delete_below;
 
 /// The response contains this if the request failed.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -24,8 +26,15 @@ const NO_LOW_WATERMARK: i64 = -1;
 /// The requested offsets by topic and partition. If a partition occurs several times, the last one counts, as in Kafka.
 type RequestedOffsets = BTreeMap<String, BTreeMap<i32, i64>>;
 
-/// A partition, and the result of the flush of its new log start offset.
-type Submitted = (Arc<Partition>, Option<oneshot::Receiver<bool>>);
+/// An accepted deletion, with its offset.
+enum Submitted {
+    Local(Arc<Partition>, i64, Flush),
+    /// The log must keep the records until the pointer has moved.
+    Tiered(Arc<Partition>, i64),
+}
+
+/// The result of the flush of a new log start offset. `None` if the log starts there already.
+type Flush = Option<oneshot::Receiver<bool>>;
 
 impl Handle for DeleteRecordsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
@@ -40,13 +49,14 @@ impl Handle for DeleteRecordsRequest {
             })
             .collect();
         let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0));
+        let node = Arc::clone(&broker.node);
         // The followers can take long, and their fetches must not wait behind this request.
         Started::Waiting(Box::pin(async move {
             let mut response = DeleteRecordsResponse::default();
             for (name, submitted) in submitted {
                 let mut partitions = Vec::new();
                 for (number, submitted) in submitted {
-                    partitions.push(settle(number, submitted, deadline).await);
+                    partitions.push(settle(&node, number, submitted, deadline).await);
                 }
                 response.topics.push(DeleteRecordsTopicResult { name, partitions });
             }
@@ -70,31 +80,51 @@ fn submit(broker: &Broker, topic: &str, number: i32, offset: i64) -> Result<Subm
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = partition?;
+    let offset = partition.log.requested_start(offset).map_err(|error| error.code())?;
+    if broker.node.published().image.tiers.generation(partition.topic_id).is_some() {
+        return Ok(Submitted::Tiered(partition, offset));
+    }
+    delete_locally(&partition, offset).map(|flush| Submitted::Local(partition, offset, flush))
+}
+
+fn delete_locally(partition: &Partition, offset: i64) -> Result<Flush, ErrorCode> {
     let lsn = partition.log.delete_records(offset).map_err(|error| error.code())?;
-    let waits = lsn.map(|lsn| partition.acknowledgements.wait_for_journal(lsn));
-    Ok((partition, waits))
+    Ok(lsn.map(|lsn| partition.acknowledgements.wait_for_journal(lsn)))
 }
 
 async fn settle(
+    node: &Node,
     number: i32,
     submitted: Result<Submitted, ErrorCode>,
     deadline: Instant,
 ) -> DeleteRecordsPartitionResult {
-    let (low_watermark, error) = match low_watermark(submitted, deadline).await {
+    let (low_watermark, error) = match low_watermark(node, submitted, deadline).await {
         Ok(offset) => (offset, ErrorCode::None),
         Err(error) => (NO_LOW_WATERMARK, error),
     };
     DeleteRecordsPartitionResult { partition_index: number, low_watermark, error_code: error.code() }
 }
 
-async fn low_watermark(submitted: Result<Submitted, ErrorCode>, deadline: Instant) -> Result<i64, ErrorCode> {
-    let (partition, waits) = submitted?;
-    if let Some(flushed) = waits
+/// Tiering can be switched on or off at any moment. So the deletion must reach both the logs and the pointer.
+async fn low_watermark(
+    node: &Node,
+    submitted: Result<Submitted, ErrorCode>,
+    deadline: Instant,
+) -> Result<i64, ErrorCode> {
+    let (partition, offset, flush) = match submitted? {
+        Submitted::Local(partition, offset, flush) => (partition, offset, flush),
+        Submitted::Tiered(partition, offset) => {
+            delete_below(node, &partition, offset).await?;
+            delete_locally(&partition, offset).map(|flush| (partition, offset, flush))?
+        }
+    };
+    if let Some(flushed) = flush
         && !flushed.await.unwrap_or(false)
     {
         return Err(ErrorCode::KafkaStorageError);
     }
-    let log_start = partition.log.log_start_offset();
+    delete_below(node, &partition, offset).await?;
+    let log_start = partition.log_start_offset();
     if let Some(replica) = &partition.replica {
         replica.deleted_below(log_start, deadline).await?;
     }

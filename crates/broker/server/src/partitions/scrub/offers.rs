@@ -23,7 +23,7 @@ const DAMAGED: u8 = 2;
 
 /// The subject of a request.
 #[derive(Clone, Copy)]
-pub(super) enum Wanted {
+pub(crate) enum Wanted {
     /// The batches from this offset on.
     Offset(i64),
     /// The start of the first known hole, as [`Offer::DamagedBelow`]. Each other answer means that the replica knows no hole.
@@ -31,7 +31,7 @@ pub(super) enum Wanted {
 }
 
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
-pub(super) async fn ask(
+pub(crate) async fn ask(
     node: &Node,
     broker: i32,
     (topic_id, partition): PartitionId,

@@ -1,0 +1,225 @@
+//! One task for each tiered partition that this broker leads. It ends with the leadership, also in the middle of an upload.
+//!
+//! The task has two loops, so that a store that hangs cannot stop retention: [`retention`](super::retention) and [`upload`](super::upload).
+//! The [`pieces`](super::pieces) have a further loop, so that they never wait for an upload.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::tier::Folder;
+use ::tier::schedule::pause_ms;
+use config::TopicConfig;
+use host::threads::Mutex;
+use metadata::Image;
+use protocol::ErrorCode;
+use protocol::messages::{CommitTierRequest, TierPointer};
+use storage::{ExportError, Throttle};
+use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::time::sleep;
+
+use super::status::Progress;
+use super::upload::Copier;
+use super::{Tier, TierError};
+use crate::node::{Node, topic_settings};
+use crate::partitions::replication::PartitionId;
+use crate::partitions::{Partition, Partitions, ServedPartitions};
+
+/// Each upload changes the metadata. The search for new leaderships visits all tiered partitions, so it pauses in between.
+const SEARCH_PAUSE: Duration = Duration::from_millis(100);
+/// The logs whose segments the leaders examine at once. Each needs a thread.
+const SURVEYS_MAX: usize = 8;
+/// An error that usually ends by itself is reported after this many attempts.
+const QUIET_FAILURES: u32 = 5;
+
+/// What the leaders of a broker share.
+pub(super) struct Leaders {
+    pub(super) progress: Mutex<BTreeMap<PartitionId, Arc<Mutex<Progress>>>>,
+    /// `remote.log.manager.copier.thread.pool.size` limits the running operations on the store, and so their memory.
+    pub(super) operations: Semaphore,
+    pub(super) surveys: Semaphore,
+    /// With its rate in bytes per second.
+    quota: Mutex<(u64, Throttle)>,
+}
+
+impl Leaders {
+    /// Counts uploaded bytes, and returns the pause that the quota demands. A new rate starts without a debt.
+    pub(super) fn throttle(&self, now: Duration, bytes: usize, rate: u64) -> Duration {
+        let mut quota = self.quota.lock();
+        if quota.0 != rate {
+            *quota = (rate, Throttle::default());
+        }
+        quota.1.note(now, bytes, rate as f64)
+    }
+}
+
+impl Default for Leaders {
+    fn default() -> Leaders {
+        let (operations, surveys) = (Semaphore::new(0), Semaphore::new(SURVEYS_MAX));
+        Leaders { progress: Mutex::default(), operations, surveys, quota: Mutex::default() }
+    }
+}
+
+/// The right to change the pointer of a partition.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Term {
+    pub(super) id: PartitionId,
+    pub(super) generation: i64,
+    pub(super) leader_epoch: i32,
+}
+
+impl Term {
+    fn is_current(self, image: &Image) -> bool {
+        let partition = image.topics.by_id(self.id.0).and_then(|topic| topic.partition(self.id.1));
+        partition.is_some_and(|known| known.leader_epoch == self.leader_epoch)
+            && image.tiers.generation(self.id.0) == Some(self.generation)
+    }
+
+    /// Commits a pointer, and waits until this broker has applied it. A pointer without a manifest only raises the start.
+    pub(super) async fn commit(self, node: &Node, previous: &str, pointer: &TierPointer) -> Result<(), ErrorCode> {
+        let Term { id: (topic_id, partition), generation, leader_epoch } = self;
+        let request = CommitTierRequest { topic_id, partition, generation, leader_epoch, ..Default::default() };
+        node.commit_tier(CommitTierRequest { previous_manifest: previous.into(), pointer: pointer.clone(), ..request })
+            .await?;
+        let is_new =
+            |now: &TierPointer| now.start >= pointer.start && (pointer.manifest.is_empty() || now.manifest != previous);
+        let is_applied =
+            |image: &Image| !self.is_current(image) || image.tiers.pointer(topic_id, partition).is_some_and(is_new);
+        let applied = node.published.clone().wait_for(|published| is_applied(&published.image)).await;
+        applied.map(drop).map_err(|_| ErrorCode::FencedLeaderEpoch)
+    }
+}
+
+/// The leader of a tiered partition in one term.
+pub(super) struct Leader {
+    pub(super) node: Arc<Node>,
+    pub(super) tier: Arc<Tier>,
+    served: Arc<ServedPartitions>,
+    pub(super) term: Term,
+    pub(super) folder: Folder,
+    pub(super) progress: Arc<Mutex<Progress>>,
+    /// Ends the pause of the upload loop.
+    pub(super) has_work: Arc<Notify>,
+}
+
+/// Starts the backups, the erasures and the search for leaderships. They run until the broker stops.
+pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions) {
+    node.spawn_until_stop(super::backup::run(Arc::clone(node), Arc::clone(&partitions.tier)));
+    node.spawn_until_stop(super::erasures::run(Arc::clone(node), Arc::clone(&partitions.tier)));
+    node.spawn_until_stop(follow_terms(Arc::clone(node), Arc::clone(&partitions.tier), Arc::clone(&partitions.served)));
+}
+
+async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartitions>) {
+    let (mut published, mut tasks, mut permits) = (node.published.clone(), BTreeMap::new(), 0);
+    loop {
+        let terms = terms_of(node.id, &published.get().image);
+        tasks.retain(|id, (term, _)| terms.get(id) == Some(&*term));
+        tier.leaders.progress.lock().retain(|id, _| tasks.contains_key(id));
+        for (id, term) in terms {
+            tasks.entry(id).or_insert_with(|| (term, Leader::spawn(&node, &tier, &served, term)));
+        }
+        permits = resize(&tier.leaders.operations, permits, node.config().tier.uploads_max);
+        if published.get().image.tiers.topics().next().is_some() {
+            sleep(SEARCH_PAUSE).await;
+        }
+        let Ok(()) = published.changed().await else { return };
+    }
+}
+
+fn terms_of(broker: i32, image: &Image) -> BTreeMap<PartitionId, Term> {
+    let topics =
+        image.tiers.topics().filter_map(|(topic_id, generation)| Some((image.topics.by_id(topic_id)?, generation)));
+    let terms = topics.flat_map(|(topic, generation)| {
+        let led = topic.partitions().filter(|(_, known)| known.leading_broker() == Some(broker));
+        led.map(move |(number, known)| Term { id: (topic.id, number), generation, leader_epoch: known.leader_epoch })
+    });
+    terms.map(|term| (term.id, term)).collect()
+}
+
+/// Returns the new number of permits. A later call removes those that are in use now.
+fn resize(semaphore: &Semaphore, permits: usize, wanted: usize) -> usize {
+    semaphore.add_permits(wanted.saturating_sub(permits));
+    permits.max(wanted) - semaphore.forget_permits(permits.saturating_sub(wanted))
+}
+
+impl Leader {
+    /// The task ends when the result is dropped.
+    fn spawn(node: &Arc<Node>, tier: &Arc<Tier>, served: &Arc<ServedPartitions>, term: Term) -> oneshot::Sender<()> {
+        let folder = Folder::new(&node.cluster_id, term.id.0, term.generation, term.id.1);
+        let progress = Arc::clone(tier.leaders.progress.lock().entry(term.id).or_default());
+        let (tier, served, (running, ended)) = (Arc::clone(tier), Arc::clone(served), oneshot::channel());
+        let has_work = Arc::clone(&progress.lock().has_work);
+        let leader = Leader { node: Arc::clone(node), tier, served, term, folder, progress, has_work };
+        node.spawn_until_stop(async move {
+            tokio::select! {
+                biased;
+                _ = ended => {}
+                () = leader.apply_retention() => {}
+                () = Copier::new(&leader).run() => {}
+                () = super::pieces::run(&leader) => {}
+            }
+        });
+        running
+    }
+
+    /// Returns `None` while the log is offline, or must start from the tier.
+    pub(super) fn partition(&self) -> Option<Arc<Partition>> {
+        self.served.get(self.term.id.0, self.term.id.1).filter(|led| led.leader_epoch == self.term.leader_epoch)
+    }
+
+    /// Returns `None` before the first commit, and after the term. Unlike the published pointer, it is never older than the local start.
+    pub(super) fn pointer(&self) -> Option<TierPointer> {
+        let image = &self.node.quorum.image().image;
+        image.tiers.pointer(self.term.id.0, self.term.id.1).filter(|_| self.term.is_current(image)).cloned()
+    }
+
+    pub(super) fn settings(&self, partition: &Partition) -> TopicConfig {
+        topic_settings(&self.node.published(), &self.node.config(), &partition.log.id().topic)
+    }
+
+    /// Repeats a commit until the controller decides it, because an answer can be lost.
+    pub(super) async fn commit(&self, previous: &str, pointer: &TierPointer) -> Result<(), TierError> {
+        use ErrorCode::{FencedLeaderEpoch, InvalidRequest, InvalidUpdateVersion, UnknownTopicId};
+        let mut failures = 0;
+        loop {
+            match self.term.commit(&self.node, previous, pointer).await {
+                decided
+                @ (Ok(()) | Err(FencedLeaderEpoch | InvalidRequest | InvalidUpdateVersion | UnknownTopicId)) => {
+                    return decided.map_err(TierError::Commit);
+                }
+                Err(error) => _ = self.count_failure(&mut failures, &TierError::Commit(error)),
+            }
+            sleep(self.pause(failures)).await;
+        }
+    }
+
+    /// Returns whether it has reported the error.
+    pub(super) fn count_failure(&self, failures: &mut u32, error: &TierError) -> bool {
+        *failures = failures.saturating_add(1);
+        let is_brief = matches!(error, TierError::Commit(_) | TierError::Busy(_)) && *failures < QUIET_FAILURES;
+        if !is_brief {
+            self.tier.report(&self.node, &self.folder, error);
+        }
+        !is_brief
+    }
+
+    pub(super) fn pause(&self, failures: u32) -> Duration {
+        Duration::from_millis(pause_ms(failures, &self.node.config().tier))
+    }
+}
+
+/// Runs work on the local log in another thread.
+pub(super) async fn on_disk<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, ExportError> + Send + 'static,
+) -> Result<T, TierError> {
+    Ok(quorum::spawn_blocking(work).await.unwrap_or(Err(ExportError::Changed))?)
+}
+
+impl From<ExportError> for TierError {
+    fn from(error: ExportError) -> TierError {
+        match error {
+            ExportError::Changed | ExportError::Unproven => TierError::Busy(error.to_string()),
+            ExportError::Storage(_) => TierError::LocalLog(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The segments that wait for their upload, and the errors of all tier operations: for the log, the console and the metrics.
+
+use std::collections::BTreeMap;
+
+use ::tier::Folder;
+use ::tier::retention::Extent;
+use host::threads::Mutex;
+use protocol::Uuid;
+
+use super::{Tier, TierError};
+use crate::node::Node;
+
+/// An outage hits all partitions, so the log gets only one error in this time.
+const LOG_PAUSE_MS: i64 = 10_000;
+/// A lasting failure repeats within this time.
+const RECENT_MS: i64 = 120_000;
+
+/// The uploads of a partition that this broker leads.
+pub(crate) struct TierStatus {
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: i32,
+    pub(crate) waiting_bytes: u64,
+    pub(crate) waiting_segments: usize,
+    /// When this leader first saw the oldest waiting segment, in milliseconds since 1970.
+    pub(crate) waiting_since_ms: Option<i64>,
+    /// Why the last operation has failed.
+    pub(crate) error: Option<String>,
+}
+
+/// The state of a leader's uploads.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The segments by end offset, each with the time since which it waits.
+    pub(super) waiting: BTreeMap<i64, (Extent, i64)>,
+    pub(super) error: Option<String>,
+    pub(super) erasures: super::erasures::Work,
+    /// Ends the pause of the upload loop.
+    pub(super) has_work: std::sync::Arc<tokio::sync::Notify>,
+}
+
+impl Progress {
+    pub(super) fn set_waiting(&mut self, segments: &[Extent], now_ms: i64) {
+        let since_ms = |end_offset| self.waiting.get(&end_offset).map_or(now_ms, |(_, since_ms)| *since_ms);
+        self.waiting = segments.iter().map(|it| (it.end_offset, (*it, since_ms(it.end_offset)))).collect();
+    }
+}
+
+/// The last error in the log, with its uptime in milliseconds.
+pub(super) type LastError = Mutex<Option<(String, i64)>>;
+
+impl Tier {
+    /// Returns the state of the tiered partitions that this broker leads. Waits for neither the disk nor the store.
+    pub(crate) fn status(&self) -> Vec<TierStatus> {
+        Vec::from_iter(self.leaders.progress.lock().iter().map(|(&(topic_id, partition), progress)| {
+            let Progress { waiting, error, .. } = &*progress.lock();
+            TierStatus {
+                topic_id,
+                partition,
+                waiting_bytes: waiting.values().map(|(segment, _)| segment.bytes).sum(),
+                waiting_segments: waiting.len(),
+                waiting_since_ms: waiting.values().next().map(|(_, since_ms)| *since_ms),
+                error: error.clone(),
+            }
+        }))
+    }
+
+    /// Logs an error, unless another one was logged a moment ago.
+    pub(crate) fn report(&self, node: &Node, folder: &Folder, error: &TierError) {
+        let (now_ms, mut last) = (node.host.clock.uptime_ms(), self.last_error.lock());
+        if last.as_ref().is_none_or(|(_, logged_ms)| now_ms - logged_ms >= LOG_PAUSE_MS) {
+            tracing::error!(folder = folder.as_str(), "tiered storage has failed: {error}");
+            *last = Some((error.to_string(), now_ms));
+        }
+    }
+
+    /// Returns a [reported](Tier::report) error of the last two minutes.
+    pub(crate) fn last_error(&self, node: &Node) -> Option<String> {
+        let (error, logged_ms) = self.last_error.lock().clone()?;
+        (node.host.clock.uptime_ms() - logged_ms < RECENT_MS).then_some(error)
+    }
+}

@@ -1,0 +1,355 @@
+//! The leader's writes to the store, one operation at a time. Each stores its objects, then a manifest, and then commits the pointer.
+//! Only a commit makes a file garbage, so a crash or a new leader can interrupt any step.
+
+use std::sync::Arc;
+
+use ::tier::manifests::{self, Listing};
+use ::tier::retention::Extent;
+use ::tier::schedule::Schedule;
+use ::tier::{ManifestName, ObjectBuilder, seal};
+use bytes::Bytes;
+use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierManifest, TierObject, TierPointer};
+use storage::{AbortedTransaction, Export, ExportError, Offer};
+use store::StoreError;
+use tokio::time::{sleep, timeout};
+
+use super::TierError;
+use super::leader::{Leader, on_disk};
+use crate::partitions::Partition;
+use crate::partitions::scrub::offers::{self, Wanted};
+
+/// The upload loop of a leader.
+pub(super) struct Copier<'a> {
+    pub(super) leader: &'a Leader,
+    schedule: Schedule,
+    /// Why the last deletion has failed. Uploads continue, and a later sweep repeats it.
+    pub(super) undeleted: Option<TierError>,
+}
+
+enum Operation {
+    /// Begins with a sweep of its own, so that the receipt shows each error.
+    Erase,
+    Sweep,
+    /// Drops the objects below an offset.
+    Trim(i64),
+    /// Finds the records between the tier's end and the local start.
+    Bridge(Arc<Partition>),
+    Upload(Arc<Partition>, Extent),
+}
+
+impl Copier<'_> {
+    pub(super) fn new(leader: &Leader) -> Copier<'_> {
+        Copier { leader, schedule: Schedule::default(), undeleted: None }
+    }
+
+    /// Never returns.
+    pub(super) async fn run(mut self) {
+        let (leader, mut failures) = (self.leader, 0);
+        loop {
+            match Box::pin(self.step()).await {
+                Ok(true) => {}
+                Ok(false) => {
+                    (failures, leader.progress.lock().error) = (0, self.undeleted.as_ref().map(ToString::to_string));
+                    let _ = timeout(leader.pause(0), leader.has_work.notified()).await;
+                }
+                Err(error) => {
+                    if !matches!(error, TierError::Busy(_) | TierError::LocalLog(_)) {
+                        self.schedule.note_failure();
+                    }
+                    if leader.count_failure(&mut failures, &error) {
+                        leader.progress.lock().error = Some(error.to_string());
+                    }
+                    sleep(leader.pause(failures)).await;
+                }
+            }
+        }
+    }
+
+    /// Runs the next operation. Returns whether there was one.
+    async fn step(&mut self) -> Result<bool, TierError> {
+        let leader = self.leader;
+        if self.next_operation().is_none() {
+            return Ok(false);
+        }
+        // The wait can outdate the choice.
+        let _permit = leader.tier.leaders.operations.acquire().await;
+        let Some((pointer, operation)) = self.next_operation() else { return Ok(false) };
+        match operation {
+            Operation::Erase => self.erase().await,
+            Operation::Sweep => _ = self.sweep().await?,
+            Operation::Trim(start) => self.trim(&pointer, start).await?,
+            Operation::Bridge(partition) => self.bridge(&pointer, &partition).await?,
+            Operation::Upload(partition, segment) => self.upload(&pointer, &partition, segment, None).await?,
+        }
+        Ok(true)
+    }
+
+    fn next_operation(&mut self) -> Option<(TierPointer, Operation)> {
+        let (pointer, now_ms) = (self.leader.pointer()?, self.leader.node.host.clock.uptime_ms());
+        let partition = self.leader.partition();
+        let delay_ms = partition.as_ref().map_or(i64::MAX, |led| led.log.config().file_delete_delay_ms);
+        let operation = match self.schedule.due_trim(pointer.start, delay_ms, now_ms) {
+            _ if self.has_erasures(now_ms) => Operation::Erase,
+            _ if self.schedule.is_sweep_due(now_ms) => Operation::Sweep,
+            Some(start) => Operation::Trim(start),
+            None => match partition? {
+                partition if partition.log.log_start_offset() > pointer.end => Operation::Bridge(partition),
+                partition => Operation::Upload(Arc::clone(&partition), self.next_segment(&partition, pointer.end)?),
+            },
+        };
+        Some((pointer, operation))
+    }
+
+    /// A power failure must not take tiered records from a log that acknowledges before the flush.
+    fn next_segment(&self, partition: &Partition, from: i64) -> Option<Extent> {
+        let (_, &(segment, _)) = self.leader.progress.lock().waiting.range(from + 1..).next()?;
+        let is_stable =
+            segment.end_offset <= partition.log.last_stable_offset().min(partition.log.durable_end_offset());
+        (is_stable && !self.leader.settings(partition).tier.is_copy_disabled).then_some(segment)
+    }
+
+    /// Compares the folder with the pointer. Returns true if it has deleted all garbage. Otherwise it may have committed another pointer.
+    pub(super) async fn sweep(&mut self) -> Result<bool, TierError> {
+        let Leader { node, tier, folder, .. } = self.leader;
+        let local_start = self.leader.partition().map(|partition| partition.log.log_start_offset());
+        let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
+        let listed = node.tier_store()?.list(folder.as_str()).await?;
+        let listing = Listing::new(folder, &pointer, listed.into_iter().map(|file| file.key));
+        let is_contradicted = listing.contradicts_pointer();
+        if (is_contradicted || local_start > Some(pointer.end)) && self.adopt(&pointer, &listing).await? {
+            return Ok(false);
+        }
+        if is_contradicted {
+            return Err(TierError::OtherStore(folder.key(&pointer.manifest)));
+        }
+        let manifest = tier.manifest(node, folder, &pointer.manifest).await?;
+        self.undeleted = None;
+        self.delete(listing.garbage(&manifest)).await;
+        if listing.has_leftovers() {
+            return self
+                .commit(&pointer, self.next_name(&pointer), TierManifest::clone(&manifest))
+                .await
+                .map(|()| false);
+        }
+        self.schedule.note_sweep(node.config().tier.task_interval_ms.cast_signed(), node.host.clock.uptime_ms());
+        Ok(self.undeleted.is_none())
+    }
+
+    /// Commits the newest complete manifest, if it is newer than the pointer.
+    async fn adopt(&self, pointer: &TierPointer, listing: &Listing<'_>) -> Result<bool, TierError> {
+        let Leader { node, tier, folder, .. } = self.leader;
+        for name in listing.newer_manifests() {
+            if let Some(newer) = listing.adoption(&*tier.manifest(node, folder, &name.to_string()).await?, name) {
+                self.leader.commit(&pointer.manifest, &newer).await?;
+                tracing::warn!(
+                    folder = folder.as_str(),
+                    end = pointer.end,
+                    end_in_store = newer.end,
+                    "the store was ahead of the metadata, as after a recovery. The leader continues with the newest manifest"
+                );
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn trim(&mut self, pointer: &TierPointer, start: i64) -> Result<(), TierError> {
+        let mut manifest = self.manifest(pointer).await?;
+        if manifests::needs_trim(&manifest, start) {
+            manifests::trim(&mut manifest, start);
+            self.commit(pointer, self.next_name(pointer), manifest).await?;
+        }
+        self.schedule.note_trim(start);
+        Ok(())
+    }
+
+    /// The leader's retention was ahead when tiering began, or it has lost segments.
+    async fn bridge(&mut self, pointer: &TierPointer, partition: &Partition) -> Result<(), TierError> {
+        let local_start = partition.log.log_start_offset();
+        // A lost commit, or a start that has just risen, also explains the distance.
+        self.sweep().await?;
+        if self.leader.pointer().as_ref() != Some(pointer) || local_start <= pointer.end {
+            return Ok(());
+        }
+        if let Some(broker) = self.find_holder(partition, pointer.end, local_start).await {
+            return Err(TierError::LocalLog(format!(
+                "the leader of {} lacks the offsets {} to {}, which are not tiered yet. Broker {broker} may have them. Start it, or \
+                 make it the leader with `yeoul reassign-partitions`",
+                partition.log.id(),
+                pointer.end,
+                local_start - 1
+            )));
+        }
+        if pointer.start == pointer.end {
+            return self.leader.raise_start(local_start).await;
+        }
+        // A higher start would delete the whole tier. An empty batch ends the gap, as after an accepted loss.
+        let gap = Extent { end_offset: local_start, bytes: 0, max_timestamp: pointer.max_timestamp };
+        self.upload(pointer, partition, gap, Some(manifests::end_of_gap(pointer, local_start))).await?;
+        tracing::error!(
+            log = %partition.log.id(), from = pointer.end, below = local_start,
+            "no replica had these offsets any more, so the tier has a gap. Consumers skip it"
+        );
+        Ok(())
+    }
+
+    /// Returns a replica that may have records between two offsets, and gives it the leadership if it confirms that.
+    async fn find_holder(&self, partition: &Partition, from: i64, below: i64) -> Option<i32> {
+        let Leader { node, term, .. } = self.leader;
+        let known = Arc::clone(node.published().image.topics.by_id(term.id.0)?.partition(term.id.1)?);
+        let mut holders = Vec::new();
+        for broker in known.replicas.iter().copied().filter(|id| *id != node.id) {
+            let first_offset = match offers::ask(node, broker, term.id, Wanted::Offset(from)).await {
+                Ok(Offer::LacksBelow(offset)) => Some(offset),
+                Ok(Offer::Batches(_)) => Some(from),
+                Ok(Offer::DamagedBelow(_)) | Err(_) => None,
+            };
+            let cannot_lead = first_offset.is_none() || !known.isr.contains(&broker);
+            holders.extend((first_offset < Some(below)).then_some((cannot_lead, first_offset, broker)));
+        }
+        let (cannot_lead, _, broker) = holders.into_iter().min()?;
+        partition.replica.iter().filter(|_| !cannot_lead).for_each(|replica| replica.hand_over(broker));
+        Some(broker)
+    }
+
+    /// Extends the tier to the end of a segment. A `substitute` takes the place of all its batches.
+    async fn upload(
+        &mut self,
+        pointer: &TierPointer,
+        partition: &Partition,
+        segment: Extent,
+        substitute: Option<Bytes>,
+    ) -> Result<(), TierError> {
+        let name = self.next_name(pointer);
+        // An empty first manifest lets a listing tell the first committed object from a failed upload.
+        if pointer.manifest.is_empty() {
+            return self.commit(pointer, name, TierManifest::default()).await;
+        }
+        let mut manifest = self.manifest(pointer).await?;
+        let from = if substitute.is_some() { segment.end_offset } else { pointer.end };
+        let export = partition.log.export(from..segment.end_offset, partition.leader_epoch);
+        let (mut object, epochs) =
+            self.store_object(export, substitute, ObjectBuilder::new(name.object(pointer.end))).await?;
+        if object.max_timestamp < 0 {
+            object.max_timestamp = segment.max_timestamp;
+        }
+        manifests::append(&mut manifest, object, epochs);
+        self.commit(pointer, name, manifest).await?;
+        let mut progress = self.leader.progress.lock();
+        progress.waiting.retain(|end_offset, _| *end_offset > segment.end_offset);
+        progress.error = None;
+        Ok(())
+    }
+
+    /// Streams the batches to the store, and then stores their index.
+    async fn store_object(
+        &self,
+        export: Export,
+        mut substitute: Option<Bytes>,
+        mut builder: ObjectBuilder,
+    ) -> Result<(TierObject, Vec<TierEpoch>), TierError> {
+        let (store, folder) = (self.leader.node.tier_store()?, &self.leader.folder);
+        let (aborted, mut export) = on_disk(move || Ok((export.aborted()?, export))).await?;
+        let write = self.leader.begin_write();
+        let mut upload = store.upload(&folder.log_key(builder.object())).await?;
+        loop {
+            let substitute = substitute.take();
+            let run;
+            (run, export, builder) = on_disk(move || {
+                let run = export.read()?.or(substitute).map(|run| builder.push(&run).map(|()| run));
+                Ok((run, export, builder))
+            })
+            .await?;
+            let Some(run) = run.transpose().map_err(|error| TierError::LocalLog(error.to_string()))? else { break };
+            tokio::select! {
+                biased;
+                () = write.outdated(&self.leader.node) => return Err(ExportError::Changed.into()),
+                () = self.new_erasure() => return Err(ExportError::Changed.into()),
+                () = self.throttle(run.len()) => {}
+            }
+            upload.write(run).await?;
+        }
+        let exported = on_disk(move || export.finish()).await?;
+        let (object, chunks) = builder.finish(exported.end_offset);
+        if chunks.is_empty() {
+            return Err(ExportError::Changed.into());
+        }
+        upload.finish().await?;
+        let index =
+            TierIndex { chunks, aborted: aborted.into_iter().map(abort).collect(), producers: exported.producers };
+        store.put(&folder.index_key(&object), seal(&index)).await?;
+        Ok((
+            object,
+            exported.epochs.iter().map(|it| TierEpoch { epoch: it.epoch, start_offset: it.start_offset }).collect(),
+        ))
+    }
+
+    /// Applies `remote.log.manager.copy.max.bytes.per.second` to all uploads together.
+    pub(super) async fn throttle(&self, bytes: usize) {
+        let Leader { node, tier, .. } = self.leader;
+        loop {
+            let rate = node.config().tier.copy_bytes_per_second_max;
+            let pause = tier.leaders.throttle(node.host.clock.monotonic(), bytes, rate);
+            // A new quota must not wait for the debt of a very low one.
+            let mut published = node.published.clone();
+            let changed = published.wait_for(|_| node.config().tier.copy_bytes_per_second_max != rate);
+            if pause.is_zero() || !matches!(timeout(pause, changed).await, Ok(Ok(_))) {
+                return;
+            }
+        }
+    }
+
+    /// Returns the manifest to build on. The cache does not prove that the store still has it: a volume can be unmounted.
+    pub(super) async fn manifest(&self, pointer: &TierPointer) -> Result<TierManifest, TierError> {
+        let Leader { node, tier, folder, .. } = self.leader;
+        if !pointer.manifest.is_empty() {
+            match node.tier_store()?.get_range(&folder.key(&pointer.manifest), 0..1).await {
+                Err(StoreError::NotFound(key)) => return Err(TierError::OtherStore(key)),
+                found => _ = found?,
+            }
+        }
+        Ok(TierManifest::clone(&*tier.manifest(node, folder, &pointer.manifest).await?))
+    }
+
+    pub(super) fn next_name(&self, pointer: &TierPointer) -> ManifestName {
+        ManifestName::after(&pointer.manifest, self.leader.term.leader_epoch, self.leader.node.host.random.next_u64())
+    }
+
+    /// Stores and commits the successor of a pointer's manifest. Then deletes what it has replaced.
+    pub(super) async fn commit(
+        &mut self,
+        previous: &TierPointer,
+        name: ManifestName,
+        mut manifest: TierManifest,
+    ) -> Result<(), TierError> {
+        let Leader { node, folder, .. } = self.leader;
+        let dropped = manifests::dropped_keys(folder, &self.manifest(previous).await?, &manifest);
+        let start = self.leader.pointer().ok_or(ExportError::Changed)?.start;
+        let high_watermark = self.leader.partition().map_or(manifest.high_watermark, |led| led.log.high_watermark());
+        manifest =
+            TierManifest { log_start_offset: start, high_watermark, time_ms: node.host.clock.now_ms(), ..manifest };
+        node.tier_store()?.put(&folder.key(name), seal(&manifest)).await?;
+        self.leader.commit(&previous.manifest, &manifests::pointer_to(&manifest, name, start)).await?;
+        let replaced = (!previous.manifest.is_empty()).then(|| folder.key(&previous.manifest));
+        if !self.delete([Vec::from_iter(replaced), dropped]).await {
+            self.schedule.note_failure();
+        }
+        Ok(())
+    }
+
+    /// Deletes manifests before objects, so that each manifest in the store is complete. Returns whether all are gone.
+    async fn delete(&mut self, manifests_and_objects: [Vec<String>; 2]) -> bool {
+        let Leader { node, tier, folder, .. } = self.leader;
+        for keys in manifests_and_objects.iter().filter(|keys| !keys.is_empty()) {
+            if let Err(error) = async { node.tier_store()?.delete(keys).await }.await {
+                tier.report(node, folder, self.undeleted.insert(error.into()));
+                return false;
+            }
+        }
+        true
+    }
+}
+
+fn abort(AbortedTransaction { producer_id, first_offset, last_offset, .. }: AbortedTransaction) -> TierAbort {
+    TierAbort { producer_id, first_offset, last_offset }
+}

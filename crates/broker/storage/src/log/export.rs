@@ -1,0 +1,234 @@
+//! Reads committed records for the tier. No repair reaches a tiered record, so an export checks more than a fetch does.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use protocol::records::{BatchError, BatchHeader, set_base_offset_and_epoch, verify};
+use thiserror::Error;
+
+use super::read::RUN_BYTES;
+use super::{Log, ReadLimit, ReadRequest, SliceData};
+use crate::files::leader_epochs::EpochStart;
+use crate::files::producer_snapshot;
+use crate::segment::{Segment, check_within};
+use crate::{AbortedTransaction, StorageError};
+
+/// Why an export has failed. Discard all its batches.
+#[derive(Debug, Error)]
+pub enum ExportError {
+    /// The records are not stable or are deleted, or the leadership has ended.
+    #[error("the log has changed during the upload")]
+    Changed,
+    /// The rebuild is queued.
+    #[error("the upload waits for the rebuild of a transaction index. If this lasts, run `yeoul scrub`")]
+    Unproven,
+    /// A damaged segment is a suspect now.
+    #[error("cannot read the local records: {0}. The upload follows their repair, which `yeoul scrub --status` shows")]
+    Storage(#[from] StorageError),
+}
+
+/// The part of a segment from some offset on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentPart {
+    /// Exclusive.
+    pub end_offset: i64,
+    /// The size of the part's batches.
+    pub bytes: u64,
+    /// Of the whole segment, in milliseconds. The time of the last write if no record has a timestamp.
+    pub largest_timestamp: i64,
+}
+
+/// A running export. All its functions block on disk I/O.
+pub struct Export {
+    log: Arc<Log>,
+    offsets: Range<i64>,
+    next_offset: i64,
+    leader_epoch: i32,
+    epochs: Vec<EpochStart>,
+}
+
+/// What belongs to the batches of an export.
+#[derive(Debug)]
+pub struct Exported {
+    /// The offset after the last batch. It is below the requested end if compaction has left a gap there.
+    pub end_offset: i64,
+    /// The leader epochs of the batches. Old message formats have none.
+    pub epochs: Vec<EpochStart>,
+    /// The producer snapshot at the end, in Kafka's format.
+    pub producers: Bytes,
+}
+
+impl Log {
+    /// Describes the segments from an offset on. The last part is the active segment, whose size includes the batches in memory.
+    /// Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A file is unreadable.
+    pub fn parts_from(&self, offset: i64) -> Result<Vec<SegmentPart>, StorageError> {
+        self.in_segments(|| {
+            let segments = self.segments_from(offset);
+            let parts = segments.iter().map(|segment| segment.borrow_file(|| part_of(segment, offset)));
+            let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
+            parts.iter_mut().zip(segments.iter().skip(1)).for_each(|(part, next)| part.end_offset = next.base_offset());
+            if let Some(active) = parts.last_mut() {
+                let tail = self.tail.read();
+                active.bytes += tail.since(active.end_offset.max(offset)).map(|it| it.bytes.len() as u64).sum::<u64>();
+            }
+            Ok(parts)
+        })
+    }
+
+    /// Begins to export a leader's records. They must end between two batches, at or below the high watermark.
+    pub fn export(self: &Arc<Self>, offsets: Range<i64>, leader_epoch: i32) -> Export {
+        Export { log: Arc::clone(self), next_offset: offsets.start, offsets, leader_epoch, epochs: Vec::new() }
+    }
+}
+
+fn part_of(segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> {
+    let (size, end_offset) = segment.extent();
+    let position = match (offset > segment.base_offset()).then(|| segment.locate(offset, size)) {
+        Some(Ok(first)) => first.map_or(size, |first| first.position),
+        // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
+        Some(Err(_)) => size.saturating_sub(1),
+        None => 0,
+    };
+    let largest_timestamp = if size == 0 { -1 } else { segment.largest_timestamp()? };
+    Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp })
+}
+
+impl Export {
+    /// Returns all aborted transactions that overlap the offsets, also those that end later. The records must be stable.
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn aborted(&self) -> Result<Vec<AbortedTransaction>, ExportError> {
+        // Each attempt would otherwise upload the batches before a known hole again.
+        for hole in self.log.holes().into_iter().filter(|hole| hole.start < self.offsets.end) {
+            self.log.check_whole(hole.start.max(self.offsets.start)).map_err(StorageError::from)?;
+        }
+        // A proof of the producer state can lower the last stable offset. That offset hides a transaction below the local start.
+        let is_stable = || {
+            self.offsets.end <= self.log.last_stable_offset() && !self.log.offsets.has_unstable_below(self.offsets.end)
+        };
+        let was_stable = is_stable();
+        let aborted = self.checked(self.log.proven_aborted(self.offsets.start, self.offsets.end))?;
+        if was_stable && is_stable() { aborted.ok_or(ExportError::Unproven) } else { Err(ExportError::Changed) }
+    }
+
+    /// Returns about 1 MiB of verified batches without erased records, or `None` at the end. Corrects damaged leader epochs.
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn read(&mut self) -> Result<Option<Bytes>, ExportError> {
+        let run = match self.log.segment_holding(self.next_offset) {
+            _ if self.next_offset >= self.offsets.end => Ok(None),
+            Some(segment) => segment.borrow_file(|| self.read_run()),
+            // A new log has its first batches only in the tail.
+            None => self.read_run(),
+        };
+        self.checked(run)
+    }
+
+    /// Ends the export after the last [`read`](Export::read).
+    ///
+    /// # Errors
+    /// See [`ExportError`].
+    pub fn finish(self) -> Result<Exported, ExportError> {
+        let producers =
+            self.checked(self.check_last_epoch().and_then(|()| self.log.rebuild_producers(self.offsets.end)))?;
+        let producers = producer_snapshot::encode(producers.to_snapshot(), None).into();
+        Ok(Exported { end_offset: self.next_offset, epochs: self.epochs, producers })
+    }
+
+    /// A truncation or a deletion can overtake a read, and then also explains its error.
+    fn checked<T>(&self, result: Result<T, StorageError>) -> Result<T, ExportError> {
+        let Export { log, offsets, .. } = self;
+        let leads = log.writer.lock().leadership.led_epoch() == Some(self.leader_epoch) && !log.is_deleted();
+        let has_records = log.log_start_offset() <= offsets.start && offsets.end <= log.high_watermark();
+        if leads && has_records { Ok(result?) } else { Err(ExportError::Changed) }
+    }
+
+    fn read_run(&mut self) -> Result<Option<Bytes>, StorageError> {
+        let mut run = self.load().inspect_err(|_| self.log.suspect(self.next_offset))?;
+        let (mut position, mut gap) = (0, None);
+        while position < run.len() {
+            let offset = self.next_offset;
+            let header = self.accept(&mut run[position..]).map_err(|fault| {
+                // The previous batch is the damaged one if its gap is not real.
+                self.log.damage_at(gap.unwrap_or(offset), fault)
+            })?;
+            position += header.size_in_bytes();
+            gap = (header.base_offset > offset).then_some(offset);
+        }
+        // Only the next batch tells a gap from a flipped offset. A search compares both.
+        if let Some(offset) = gap
+            && let Some(segment) = self.log.segment_holding(offset)
+        {
+            segment.locate(offset, segment.size()).inspect_err(|error| self.log.suspect_after(error, &segment))?;
+        }
+        Ok((!run.is_empty()).then(|| run.freeze()))
+    }
+
+    /// Bypasses the page cache, which belongs to the consumers.
+    fn load(&self) -> Result<BytesMut, StorageError> {
+        let (log, offset) = (&self.log, self.next_offset);
+        let request =
+            ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::HighWatermark };
+        log.check_whole(offset)?;
+        match log.read_visible(&request, self.offsets.end)? {
+            SliceData::File { file, position, len, .. } => {
+                let mut run = BytesMut::zeroed(len);
+                file.read_exact_uncached_at(&mut run, position)
+                    .map_err(|source| StorageError::io(log.dir(), source))?;
+                Ok(run)
+            }
+            data => Ok(log.load(data)?.unwrap_or_default().into()),
+        }
+    }
+
+    /// Checks the first of these batches. Its checksum covers neither its offset nor its leader epoch.
+    fn accept(&mut self, batches: &mut [u8]) -> Result<BatchHeader, BatchError> {
+        let size = BatchHeader::parse(batches)?.size_in_bytes().min(batches.len());
+        let header = verify(&batches[..size])?.following(self.next_offset);
+        // DeleteRecords can cut inside a batch, and the empty batch of an accepted loss replaces several batches.
+        let may_be_cut = self.next_offset == self.offsets.start
+            && header.last_offset() >= self.next_offset
+            && (self.next_offset == self.log.log_start_offset() || header.records_count == 0);
+        check_within(&header, if may_be_cut { 0 } else { self.next_offset }..self.offsets.end)?;
+        let epoch = self.epoch_of(&header);
+        if !header.is_legacy() {
+            set_base_offset_and_epoch(batches, header.base_offset, epoch);
+        }
+        if epoch > self.last_epoch() {
+            self.epochs.push(EpochStart { epoch, start_offset: header.base_offset.max(self.next_offset) });
+        }
+        self.next_offset = header.next_offset();
+        Ok(header)
+    }
+
+    /// The log's list of epochs decides if the batch is out of order.
+    fn epoch_of(&self, header: &BatchHeader) -> i32 {
+        let possible = self.last_epoch().max(0)..=self.listed_epoch(self.offsets.end - 1);
+        let own = self.log.true_epoch(header).filter(|epoch| possible.contains(epoch));
+        own.unwrap_or_else(|| self.listed_epoch(header.last_offset()))
+    }
+
+    /// A replica discards its log if its list has another epoch for the tier's last record.
+    fn check_last_epoch(&self) -> Result<(), StorageError> {
+        let last = self.next_offset - 1;
+        if last < self.offsets.start || self.last_epoch() == self.listed_epoch(last) {
+            return Ok(());
+        }
+        let fault = BatchError::InvalidRecord("the leader epoch of a batch contradicts leader-epoch-checkpoint");
+        Err(self.log.damage_at(last, fault))
+    }
+
+    fn last_epoch(&self) -> i32 {
+        self.epochs.last().map_or(-1, |last| last.epoch)
+    }
+
+    fn listed_epoch(&self, offset: i64) -> i32 {
+        self.log.epochs.read().epoch_at(offset).unwrap_or(-1)
+    }
+}

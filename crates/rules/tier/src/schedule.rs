@@ -1,0 +1,51 @@
+//! When a leader lists its folder, and when it drops expired objects. All times are uptimes in milliseconds.
+
+const SWEEP_PAUSE_MS_MAX: i64 = 86_400_000;
+
+/// The timers of one leadership.
+#[derive(Debug, Default)]
+pub struct Schedule {
+    /// The last listing and the pause after it. `None` while the state of the folder is unknown.
+    swept: Option<(i64, i64)>,
+    /// The manifest has no object below this offset.
+    trimmed: i64,
+    /// A higher log start offset, and the time at which the leader first saw it.
+    raised: Option<(i64, i64)>,
+}
+
+impl Schedule {
+    /// Returns whether to list the folder before anything else.
+    pub fn is_sweep_due(&self, now_ms: i64) -> bool {
+        self.swept.is_none_or(|(last_ms, pause_ms)| now_ms - last_ms >= pause_ms)
+    }
+
+    /// Doubles the pause up to a day. A write can complete at any time after its timeout or its leadership, but most do so soon.
+    pub fn note_sweep(&mut self, first_pause_ms: i64, now_ms: i64) {
+        let pause_ms = self.swept.map_or(first_pause_ms, |(_, pause_ms)| 2 * pause_ms);
+        self.swept = Some((now_ms, pause_ms.min(SWEEP_PAUSE_MS_MAX)));
+    }
+
+    /// Notes that an operation may have left files.
+    pub fn note_failure(&mut self) {
+        self.swept = None;
+    }
+
+    /// Returns the offset below which objects may go now. The delay lets running reads finish. A rising start does not extend it.
+    pub fn due_trim(&mut self, start: i64, delay_ms: i64, now_ms: i64) -> Option<i64> {
+        self.raised = self.raised.or((start > self.trimmed).then_some((start, now_ms)));
+        self.raised.filter(|(_, seen_ms)| now_ms - seen_ms >= delay_ms).map(|(start, _)| start)
+    }
+
+    /// Notes that the result of [`due_trim`](Schedule::due_trim) is committed.
+    pub fn note_trim(&mut self, start: i64) {
+        (self.trimmed, self.raised) = (start, None);
+    }
+}
+
+/// Returns the pause after a round: the task interval, or a backoff that doubles with each consecutive failure.
+pub fn pause_ms(failures: u32, settings: &config::Tier) -> u64 {
+    let backoff = |earlier| settings.retry_backoff_ms.saturating_mul(2_u64.saturating_pow(earlier));
+    failures
+        .checked_sub(1)
+        .map_or(settings.task_interval_ms, |earlier| backoff(earlier).min(settings.retry_backoff_max_ms))
+}
