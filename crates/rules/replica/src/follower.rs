@@ -75,7 +75,9 @@ impl Follower {
 
     /// Whether the first answer shows that the leader has deleted all offsets of this log, and their leader epochs too.
     pub(crate) fn cannot_compare(&self, log: &LogOffsets, answer: FetchAnswer) -> bool {
-        self.leader_log_start < 0 && matches!(answer, FetchAnswer::Records { log_start, .. } if log_start == log.end)
+        !log.follows_tiered(log.end)
+            && self.leader_log_start < 0
+            && matches!(answer, FetchAnswer::Records { log_start, .. } if log_start == log.end)
     }
 
     /// Whether the follower keeps the committed records that its leader lacks.
@@ -100,7 +102,10 @@ impl Follower {
     /// Whether the follower must fetch beyond the end of any log, to learn where the leader's log starts. Any valid fetch could bring it
     /// into the ISR without the leader's first records.
     fn doubts_start(&self, log: &LogOffsets) -> bool {
-        !self.knows_start && log.latest_epoch.is_none() && log.is_empty() && log.start > 0
+        !self.knows_start
+            && log.latest_epoch.is_none()
+            && log.is_empty()
+            && log.start > log.tier.map_or(0, |tier| tier.end)
     }
 
     fn asks_for_start(&self, log: &LogOffsets) -> bool {
@@ -182,13 +187,21 @@ impl Follower {
     /// Lets an empty log start where the leader's log starts.
     pub(crate) fn follow_start(&mut self, log: &LogOffsets, log_start: i64) -> Option<Effect> {
         self.knows_start = true;
+        if log.end < log_start && log.follows_tiered(log_start) {
+            // The shell starts this log from the tier.
+            return self.continue_fetching(log, true);
+        }
         let is_there = (log.start, log.end) == (log_start, log_start);
-        if is_there { self.continue_fetching(log, false) } else { Some(self.start_again_at(log_start)) }
+        if is_there {
+            self.continue_fetching(log, false)
+        } else {
+            Some(self.start_again_at(log.restart_offset(log_start)))
+        }
     }
 
     fn truncate(&mut self, log: &LogOffsets, offset: i64) -> Effect {
         if offset < log.start {
-            return self.start_again_at(offset);
+            return self.start_again_at(log.restart_offset(offset));
         }
         self.step = Step::Truncating;
         Effect::Truncate { offset, leader_epoch: self.leader_epoch }
@@ -196,7 +209,7 @@ impl Follower {
 
     pub(crate) fn start_anew(&mut self, log: &LogOffsets) -> Effect {
         (self.step, self.probes_since_ms) = (Step::Truncating, None);
-        Effect::StartAnew { offset: log.start, leader_epoch: self.leader_epoch }
+        Effect::StartAnew { offset: log.restart_offset(log.start), leader_epoch: self.leader_epoch }
     }
 
     fn start_again_at(&mut self, offset: i64) -> Effect {

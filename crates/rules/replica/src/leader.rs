@@ -107,9 +107,14 @@ impl Leader {
         epoch_end: Option<EpochEnd>,
         settings: &Settings,
     ) -> Result<Option<EpochEnd>, ErrorCode> {
+        let is_witness = self.followers.iter().any(|it| it.broker.id == fetch.broker_id && self.is_witness(it));
         let follower = self.followers.iter_mut().find(|follower| follower.broker.id == fetch.broker_id);
         // The follower knows newer metadata than this leader. With this error, it tries again.
         let follower = follower.ok_or(ErrorCode::UnknownLeaderEpoch)?;
+        // A witness has no store, and needs no history.
+        if !is_witness && let Some(diverging) = now.log.compare_with_tier(&fetch.position)? {
+            return Ok(Some(diverging));
+        }
         let diverging = divergence::find(&fetch.position, &now.log, epoch_end)?;
         if diverging.is_none() {
             follower.fetched(now, fetch, settings)?;
@@ -230,7 +235,7 @@ impl Leader {
     /// Whether a follower must first adopt the log start offset. After a witness, it would lead at once and serve deleted records. And if
     /// the leader has deleted all its records, no epoch shows whether they diverge.
     fn must_delete(&self, follower: &RemoteReplica, now: Now) -> bool {
-        let start = Some(now.log.start);
+        let start = Some(now.log.visible_start());
         follower.log_start() < start && (self.witness == Some(self.broker_id) || follower.end_offset() == start)
     }
 

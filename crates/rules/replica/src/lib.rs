@@ -87,6 +87,7 @@ mod remote_replica;
 mod replica;
 mod requests;
 mod slowness;
+mod tier;
 mod witness;
 
 pub use effect::{Effect, IsrMember, LeaderMove, MoveReason};
@@ -98,4 +99,5 @@ pub use partition::{Broker, PartitionState, Settings};
 pub use probation::Probation;
 pub use quota::{Allowance, Quota};
 pub use replica::Replica;
+pub use tier::TierRange;
 pub use witness::{FirstBatch, Witnessed};

@@ -1,6 +1,6 @@
 //! What a replica knows about its own log.
 
-use crate::FirstBatch;
+use crate::{FirstBatch, TierRange};
 
 /// The offsets of the replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -15,6 +15,8 @@ pub struct LogOffsets {
     pub latest_epoch: Option<i32>,
     /// The start of the oldest leader epoch in the log of a witness. `None` on a broker.
     pub first_batch: Option<FirstBatch>,
+    /// `None` without a tier. The log of a leader continues the tier. A witness knows [only its start](TierRange::for_witness).
+    pub tier: Option<TierRange>,
 }
 
 impl LogOffsets {

@@ -349,6 +349,10 @@ impl Replica {
 
     /// Proposes another ISR and raises the high watermark if the last input allows it. Does nothing on a follower.
     fn leader_changed(&mut self, now: Now, remove_lagging: bool) {
+        if let (Role::Leader(_), Some(tier)) = (&self.role, now.log.tier) {
+            // Tiered records are committed, even if the stored high watermark is older.
+            self.raise_high_watermark(tier.end.min(now.log.end), &now.log);
+        }
         let Role::Leader(leader) = &mut self.role else { return };
         leader.observe_log(now);
         leader.observe_shortage(now, &self.settings);
@@ -379,7 +383,9 @@ impl Replica {
         let Role::Follower(follower) = &self.role else { return };
         let high_watermark = follower.leader_high_watermark.min(log.flushed);
         // First the log start: records that the leader has deleted may differ from its own, and no consumer must see them.
-        let offset = follower.leader_log_start.min(high_watermark);
+        // The log of a witness can start at a local start of its former leader.
+        let tier = log.tier.filter(|_| self.witness == Some(follower.leader));
+        let offset = tier.map_or(follower.leader_log_start, |tier| tier.start).min(high_watermark);
         if offset > log.start {
             self.effects.push_back(Effect::RaiseLogStart { offset });
         }

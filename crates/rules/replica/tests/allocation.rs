@@ -7,7 +7,10 @@ use replica::{Broker, FetchPosition, FollowerFetch, LogOffsets, Now, PartitionSt
 static MEMORY: PeakAlloc = PeakAlloc;
 
 fn now(uptime_ms: i64) -> Now {
-    Now { uptime_ms, log: LogOffsets { start: 0, end: 10, flushed: 10, latest_epoch: None, first_batch: None } }
+    Now {
+        uptime_ms,
+        log: LogOffsets { start: 0, end: 10, flushed: 10, latest_epoch: None, first_batch: None, tier: None },
+    }
 }
 
 fn fetch(broker_id: i32) -> FollowerFetch {

@@ -17,7 +17,6 @@ use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
 use protocol::Uuid;
-use protocol::messages::TierPointer;
 use quorum::{CommittedImage, MetadataListener, watch};
 use replica::Witnessed;
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
@@ -450,7 +449,7 @@ impl Publisher {
             self.apply_tiered(assigned, &log, directory, tiered)?;
         } else {
             log.set_tier(0, 0);
-            let replica = self.begin_role(assigned, &log, &directory, None)?;
+            let replica = self.begin_role(assigned, &log, &directory)?;
             self.serve(assigned, log, directory, replica, None);
         }
         // No reader uses the former directory any more.
@@ -470,7 +469,7 @@ impl Publisher {
         let checked = TieredLog { id: (topic.id, number), tiered: &tiered, known, node_id, log, directory: &directory };
         let stored_end = self.starts.check(&checked, self.clock.now_ms(), || drop(self.end_role(topic, number)))?;
         if stored_end.is_some() {
-            let replica = self.begin_role(assigned, log, &directory, Some(&tiered.pointer))?;
+            let replica = self.begin_role(assigned, log, &directory)?;
             self.serve(assigned, Arc::clone(log), directory, replica, Some(tiered));
             if known.leader == node_id {
                 // Retention deletes the segments after a failure too. A follower first compares its log with the leader's.
@@ -487,7 +486,6 @@ impl Publisher {
         assigned: &Assigned<'_>,
         log: &Arc<Log>,
         directory: &OpenDirectory,
-        pointer: Option<&TierPointer>,
     ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
         let Assigned { committed, topic, settings, number, known, .. } = *assigned;
         complete_truncation(log, directory, known.leader_epoch)?;
@@ -496,7 +494,7 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
-        let role = Role::of(&committed.image, number, known, settings, &self.config.load(), pointer);
+        let role = Role::of(&committed.image, (topic.id, number), known, settings, &self.config.load());
         Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
     }
 

@@ -22,12 +22,24 @@ pub(crate) fn of_topic(name: &str, topic: &TopicConfig, inflated_bytes: &RangeIn
     }
 }
 
+/// Returns the rules for the local segments of a tiered topic.
+pub(crate) fn local_retention(topic: &TopicConfig) -> RetentionRules {
+    RetentionRules {
+        // Downloaded segments must stay as long as their objects.
+        delete: topic.cleanup_policy.delete || !topic.tier.is_copy_disabled,
+        // Only this rule closes an expired active segment, and the controller cannot see a longer default in a broker's file.
+        ms: topic.tier.local_retention_ms.into_iter().chain(topic.retention_ms).min(),
+        bytes: topic.tier.local_retention_bytes,
+    }
+}
+
 /// Rule 8: a witness flushes each record, and deletes only what its leader has deleted. Nobody reads its deleted files.
 pub(crate) fn of_witness(topic: LogConfig) -> LogConfig {
     LogConfig {
         ack_from_memory: false,
         compacted: false,
         retention: RetentionRules::KEEP,
+        local_retention: None,
         file_delete_delay_ms: 0,
         ..topic
     }
@@ -91,6 +103,7 @@ fn of(topic: &TopicConfig) -> LogConfig {
             ms: topic.retention_ms,
             bytes: topic.retention_bytes,
         },
+        local_retention: None,
         file_delete_delay_ms: topic.file_delete_delay_ms,
         compression: match topic.compression_type {
             CompressionType::Producer => None,
@@ -155,6 +168,18 @@ mod tests {
         assert_eq!(limit("1000000"), 32 << 20);
         assert_eq!(limit("50000000"), 50_000_000);
         assert_eq!(limit("268435456"), 64 << 20);
+    }
+
+    #[test]
+    fn local_retention_keeps_downloaded_segments_and_no_expired_ones() {
+        let rules = |settings: [(&str, &str); 2]| {
+            let own = settings.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            local_retention(&TopicConfig::resolve(&broker(), &own))
+        };
+        let deletes = |is_disabled| rules([("cleanup.policy", ""), ("remote.log.copy.disable", is_disabled)]).delete;
+        assert_eq!(["false", "true"].map(deletes), [true, false]);
+        let ms = |local| rules([("retention.ms", "5"), ("local.retention.ms", local)]).ms;
+        assert_eq!(["3", "9", "-1"].map(ms), [3, 5, 5].map(Some));
     }
 
     #[test]

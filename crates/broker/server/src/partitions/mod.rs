@@ -6,6 +6,7 @@
 //! | `replication` | leaders and followers of partitions with several replicas |
 //! | `scrub` | finds damaged records, and repairs them from other replicas |
 //! | `erasures` | hides erased records, removes their bytes, and confirms that |
+//! | `tier` | uploads old records to a store, and reads them from there |
 //! | `moves` | moves replicas between log directories |
 //! | `fetch_sessions` | remembers what each client fetches |
 //! | `small_parts` | copies small records out of a received frame |
@@ -16,6 +17,7 @@ pub(crate) mod moves;
 pub(crate) mod replication;
 pub(crate) mod scrub;
 pub(crate) mod small_parts;
+pub(crate) mod tier;
 
 mod served;
 
@@ -26,7 +28,7 @@ use fetch_sessions::FetchSessions;
 use moves::Moves;
 use replication::Replicas;
 use scrub::Scrub;
-pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions, in_sync_min};
+pub(crate) use served::{IsrChanges, Partition, PartitionRead, ServedPartitions, Tiered, in_sync_min};
 
 use crate::node::Node;
 use crate::security::client_state::ClientState;
@@ -37,6 +39,7 @@ pub(crate) struct Partitions {
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) scrub: Arc<Scrub>,
     pub(crate) erasures: Arc<Erasures>,
+    pub(crate) tier: Arc<tier::Tier>,
     pub(crate) moves: Arc<Moves>,
     pub(crate) fetch_sessions: Arc<FetchSessions>,
 }
@@ -54,6 +57,7 @@ impl Partitions {
             replicas: Replicas::new(node),
             scrub: Arc::default(),
             erasures: Arc::default(),
+            tier: Arc::default(),
             moves: Arc::default(),
             fetch_sessions: Arc::new(FetchSessions::new(sessions_max, Arc::clone(&client_state.fetch_sessions))),
         }

@@ -18,6 +18,8 @@ pub const TRANSACTION_PROOF: &str = ".txnproof";
 pub const SEGMENT_FILES: [&str; 5] = [LOG, OFFSET_INDEX, TIME_INDEX, TRANSACTION_INDEX, TRANSACTION_PROOF];
 /// Suffix of a producer snapshot.
 pub const PRODUCER_SNAPSHOT: &str = ".snapshot";
+/// Suffix of the producer snapshot with which a log has started from the tier. Apache Kafka ignores it.
+pub const PRODUCER_SEED: &str = ".seed";
 /// Suffix of an empty file: the segment that ends at its offset may not be flushed. Apache Kafka ignores it.
 pub const UNFLUSHED: &str = ".unflushed";
 /// Suffix of a snapshot of the metadata log.

@@ -76,6 +76,7 @@ impl Log {
             let truncation_count = self.truncation_count();
             self.empty_outdated(copy)?;
             self.truncate_diverged(copy)?;
+            self.seed_copy(copy)?;
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
             let read = self.read_whole_run(offset, limit);

@@ -26,8 +26,11 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the first batch that ends at or after an offset. An old format or a damaged batch proves nothing.
-    fn batch_with_epoch(&self, offset: i64) -> Result<Option<BatchHeader>, StorageError> {
+    /// Returns the first batch that ends at or after an offset. An old format or a damaged batch proves nothing. Can block on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub fn batch_with_epoch(&self, offset: i64) -> Result<Option<BatchHeader>, StorageError> {
         let in_tail = self.tail.read().since(offset).next().and_then(|batch| BatchHeader::parse(&batch.bytes).ok());
         match self.stored_batch(offset).map(|stored| stored.map(|(batch, _)| batch).or(in_tail)) {
             Ok(Some(batch)) if batch.partition_leader_epoch >= 0 => Ok(Some(batch)),

@@ -224,7 +224,7 @@ impl Log {
     }
 
     /// Creates the files of an empty partition. They need no flush, because a start creates them again.
-    fn create_first_segment(&self) -> Result<(), StorageError> {
+    pub(super) fn create_first_segment(&self) -> Result<(), StorageError> {
         let mut state = self.destage.lock();
         let (base_offset, now_ms) = (self.log_end_offset(), self.context.host.clock.now_ms());
         let segment = Segment::create(self.partition_dir.clone(), base_offset, now_ms)?;

@@ -22,6 +22,7 @@ use super::roll::ActiveFacts;
 use super::route::Routing;
 use super::segment_list::SegmentList;
 use super::status::Status;
+use super::tiered::TierBounds;
 use super::unflushed::unflushed_ends;
 use super::watch::Watchers;
 use super::{Log, LogConfig, Writer};
@@ -111,12 +112,14 @@ impl LogFiles {
         trusts_batches && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
     }
 
-    /// Returns the proofs of segments that Apache Kafka has deleted, and the transaction indexes that a crash has left incomplete.
+    /// Returns the proofs of segments that Apache Kafka has deleted, the transaction indexes that a crash has left incomplete,
+    /// and the seeds that the journal no longer needs.
     fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
         let bases = self.segments();
         let is_orphan = move |base| bases.binary_search_by_key(&base, |(base, _)| *base).is_err();
         let is_leftover = move |name: &str| {
             names::offset_in(name, names::TRANSACTION_PROOF).is_some_and(&is_orphan)
+                || names::offset_in(name, names::PRODUCER_SEED).is_some_and(|at| Some(at) != self.replay.restarted_at)
                 || (name.contains(names::TRANSACTION_INDEX) && name.ends_with(names::TEMPORARY))
         };
         self.entries.iter().filter(move |entry| is_leftover(&entry.name)).map(|entry| self.dir.join(&entry.name))
@@ -484,6 +487,7 @@ impl Log {
             partition_dir,
             context,
             config: ArcSwap::from_pointee(config),
+            tier: TierBounds::default(),
             moving: MoveState::new(),
             writer: Mutex::new(writer),
             destage: Mutex::new(destage),

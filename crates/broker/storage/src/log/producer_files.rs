@@ -38,7 +38,7 @@ impl PendingSnapshot {
     }
 
     /// An unproven state gets no stamp, so that it is still unproven after a start.
-    fn encode(&self, partition_dir: &PartitionDir) -> Vec<u8> {
+    pub(super) fn encode(&self, partition_dir: &PartitionDir) -> Vec<u8> {
         producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp().filter(|_| self.is_proven))
     }
 
@@ -89,12 +89,20 @@ impl Log {
         // A snapshot above a running truncation would displace the one that the truncation needs.
         let kept_end = self.offsets.truncating_to().unwrap_or(i64::MAX);
         for snapshot in due.into_iter().filter(|snapshot| snapshot.at_roll || snapshot.offset <= kept_end) {
-            snapshot.store(&self.partition_dir)?;
+            if !self.has_first_snapshot(snapshot.offset) {
+                snapshot.store(&self.partition_dir)?;
+            }
             if !snapshot.at_roll {
                 self.keep_snapshot(&mut state, snapshot.offset);
             }
         }
         Ok(())
+    }
+
+    /// Whether the log starts with a proven snapshot at this offset. A write without a flush could lose it, and no batches restore it.
+    fn has_first_snapshot(&self, offset: i64) -> bool {
+        let is_first = self.segments.read().first().is_some_and(|first| first.base_offset() == offset);
+        is_first && matches!(self.partition_dir.load_snapshot(offset), Some((_, true)))
     }
 
     /// Keeps the last two snapshots that do not belong to a segment. A start needs the older one until the recovery point of the newer one

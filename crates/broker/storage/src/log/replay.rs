@@ -21,7 +21,7 @@ pub(crate) struct Replay {
     /// The new log start offset.
     start: Option<i64>,
     /// All records were removed, and the log started again at this offset.
-    restarted_at: Option<i64>,
+    pub(super) restarted_at: Option<i64>,
     /// The end of the log after the last entry. Only known after a truncation.
     end: Option<i64>,
     /// The log was deleted.

@@ -5,10 +5,9 @@ use crate::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::remove_if_there;
 use crate::journal::Lsn;
-use crate::producers::Producers;
 
 impl Log {
-    /// Removes all records, producers and leader epochs. `lsn` is the journal entry of the restart.
+    /// Removes all records and leader epochs. Only a seed keeps producers. `lsn` is the journal entry of the restart.
     pub(super) fn restart_to(&self, writer: &mut Writer, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
         self.end_positions();
         {
@@ -32,7 +31,7 @@ impl Log {
         self.moving.note_restart();
         self.aborted.truncate(0);
         writer.snapshots.clear();
-        self.set_producers(writer, Producers::default());
+        self.set_producers(writer, self.seeded_producers(offset)?);
         writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         Ok(())

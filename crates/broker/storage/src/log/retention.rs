@@ -20,8 +20,8 @@ pub(crate) struct RetentionPlan {
     pub(crate) expired: Expired,
     /// The new log start offset.
     pub(crate) start: i64,
-    /// All records of the log have expired.
-    pub(crate) deletes_all: bool,
+    /// The end of the log, if all its records have expired. A new segment starts there, so that the last one can be deleted or tiered.
+    pub(crate) rolls_at: Option<i64>,
     /// Some expired records are not flushed to a segment yet.
     pub(crate) needs_flush: bool,
 }
@@ -55,18 +55,22 @@ impl Log {
             }
             _ => Ok(segments[number].largest_timestamp()?),
         };
-        let expired = expired(&extents, &self.config.load().retention, &bounds, now_ms, largest)?;
+        let config = self.config.load();
+        let expired = expired(&extents, &config.local_retention.unwrap_or(config.retention), &bounds, now_ms, largest)?;
         if expired.is_next_in_future {
             let segment = segments.get(expired.count()).map(|segment| segment.base_offset());
             tracing::warn!(log = %self.id, segment, "a timestamp in the future keeps this segment from expiring");
         }
-        let Some(last) = expired.count().checked_sub(1) else { return Ok(None) };
-        let start = extents[last].end_offset;
+        let end_of = |expired: Expired| extents[..expired.count()].last().map(|last| last.end_offset);
+        let rolls_at = end_of(expired).filter(|_| expired.count() == extents.len());
+        let limit = config.local_retention.map_or(i64::MAX, |_| self.stored_end().max(bounds.log_start));
+        let expired = expired.below(&extents, limit);
+        let Some(start) = end_of(expired).or(rolls_at.map(|_| bounds.log_start)) else { return Ok(None) };
         Ok(Some(RetentionPlan {
             expired,
             start,
-            deletes_all: last + 1 == extents.len(),
-            needs_flush: start > self.recovery_point() || unwritten.is_followed,
+            rolls_at,
+            needs_flush: rolls_at.unwrap_or(start) > self.recovery_point() || unwritten.is_followed,
         }))
     }
 
@@ -81,7 +85,7 @@ impl Log {
             unwritten: self.unwritten(active, now_ms),
             segments,
             bounds: LogBounds {
-                log_start: self.log_start_offset(),
+                log_start: self.log_start_offset().max(self.tier_start().min(committed_end)),
                 high_watermark: self.high_watermark().min(committed_end),
                 size: self.size_bytes(),
             },
@@ -110,8 +114,14 @@ impl Log {
     /// Starts to advance the log start offset, and returns the journal position to wait for. Returns `None` if the log already starts
     /// there, or if new records in the active segment make the plan obsolete.
     pub(crate) fn begin_retention(self: &Arc<Self>, plan: &RetentionPlan) -> Result<Option<Lsn>, StorageError> {
-        if plan.deletes_all && !self.begin_empty_segment(plan.start)? {
+        if let Some(end) = plan.rolls_at
+            && !self.begin_empty_segment(end)?
+            && plan.start == end
+        {
             return Ok(None);
+        }
+        if let Err(error) = self.keep_producers_at(plan.start) {
+            tracing::warn!(log = %self.id, %error, "cannot restore a producer snapshot before its records leave the disk");
         }
         self.submit_start(plan.start)
     }

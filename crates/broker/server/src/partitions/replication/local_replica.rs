@@ -9,10 +9,11 @@ use config::{BrokerConfig, TopicConfig};
 use diagnostics::Fault;
 use host::threads::Mutex;
 use metadata::Image;
+use protocol::messages::TierPointer;
 use protocol::{ErrorCode, Uuid};
 use replica::{
     AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FirstBatch, FollowerFetch, Gap, LogOffsets, Now,
-    PartitionState, Replica, Settings,
+    PartitionState, Replica, Settings, TierRange,
 };
 use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
 use tokio::sync::Notify;
@@ -37,12 +38,13 @@ pub(crate) struct Role {
     lane: Lane,
     /// Whether `leader.replication.throttled.replicas` contains this replica.
     throttles_followers: bool,
+    tier: Option<TierRange>,
 }
 
 impl Role {
     pub(crate) fn of(
         image: &Image,
-        number: i32,
+        (topic_id, number): PartitionId,
         known: &metadata::Partition,
         topic: &TopicConfig,
         broker: &BrokerConfig,
@@ -68,7 +70,13 @@ impl Role {
         let is_listed = is_between_brokers && topic.follower_throttled_replicas.contains(number, node_id);
         let lane = Lane::of(known, node_id, is_listed && config.follower_throttled_rate.is_some());
         let throttles_followers = is_between_brokers && topic.leader_throttled_replicas.contains(number, node_id);
-        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers }
+        let tier = image.tiers.pointer(topic_id, number).map(|&TierPointer { start, end, last_epoch, .. }| TierRange {
+            start,
+            end,
+            last_epoch: (last_epoch >= 0).then_some(last_epoch),
+        });
+        let tier = if broker.node.roles.witness { tier.map(TierRange::for_witness) } else { tier };
+        Role { partition, settings, fetchers: config.fetchers, lane, throttles_followers, tier }
     }
 }
 
@@ -112,6 +120,7 @@ struct State {
     rules: Replica,
     leads: bool,
     throttles_followers: bool,
+    tier: Option<TierRange>,
     /// The log before a move. Requests read it until the publisher serves the new log.
     former_log: Weak<Log>,
     /// The fetcher of a follower in this leader epoch.
@@ -150,6 +159,7 @@ impl LocalReplica {
                 rules,
                 leads: false,
                 throttles_followers: false,
+                tier: None,
                 former_log: Weak::new(),
                 fetcher: None,
                 failures: 0,
@@ -192,7 +202,7 @@ impl LocalReplica {
         if is_new_epoch {
             self.begin_epoch(&mut state, role)?;
         }
-        state.throttles_followers = role.throttles_followers;
+        (state.throttles_followers, state.tier) = (role.throttles_followers, role.tier);
         state.fetcher.iter_mut().for_each(|fetcher| fetcher.assign(&self.shared, role.lane));
         let now = self.now(&state);
         state.rules.assign(now, &role.partition, role.settings);
@@ -247,7 +257,7 @@ impl LocalReplica {
         let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
         let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
         let first_batch = first_epoch.map(|first| FirstBatch { offset: first.start_offset, epoch: first.epoch });
-        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch(), first_batch };
+        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch(), first_batch, tier: state.tier };
         Now { uptime_ms: self.shared.clock.uptime_ms(), log }
     }
 
@@ -326,7 +336,8 @@ impl LocalReplica {
             rules.log_flushed(now);
             write_ms.get(&self.location.load().directory.id).inspect(|write_ms| rules.disk_measured(now, **write_ms));
             rules.tick(now);
-            if rules.low_watermark(now.log.start).is_ok_and(|low| low < Some(now.log.start)) {
+            let log_start = now.log.visible_start();
+            if rules.low_watermark(log_start).is_ok_and(|low| low < Some(log_start)) {
                 // Retention calls no watcher, and the followers must learn the new log start offset.
                 self.log().wake_watchers();
             }
@@ -366,6 +377,7 @@ impl LocalReplica {
         let mut state = self.state.lock();
         match answer {
             FetchAnswer::Records { empty: true, .. } => state.failures = 0,
+            FetchAnswer::Error(ErrorCode::OffsetMovedToTieredStorage) => self.shared.below_tier.put(self.id, ()),
             FetchAnswer::Error(ErrorCode::ReplicaNotAvailable) if state.failures == FAILURES_BEFORE_WARNING => {
                 tracing::warn!(
                     partition = %self.log().id(),
@@ -445,10 +457,10 @@ impl LocalReplica {
     /// Notes the position of a follower. Returns the end of the last common epoch if the follower must truncate its log.
     pub(crate) fn follower_fetched(&self, fetch: &FollowerFetch) -> Result<Option<EpochEnd>, ErrorCode> {
         self.input(|rules, now| {
-            let low_watermark = rules.low_watermark(now.log.start);
+            let low_watermark = rules.low_watermark(now.log.visible_start());
             let epoch_end = fetch.position.last_fetched_epoch.and_then(|epoch| self.epoch_end(epoch));
             let diverging = rules.follower_fetched(now, fetch, epoch_end);
-            if rules.low_watermark(now.log.start) != low_watermark {
+            if rules.low_watermark(now.log.visible_start()) != low_watermark {
                 self.changed.notify_waiters();
             }
             diverging

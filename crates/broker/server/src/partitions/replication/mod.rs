@@ -90,6 +90,7 @@ struct Shared {
     proposals: Inbox<PartitionId, Proposal>,
     withdrawals: Inbox<PartitionId, ()>,
     leader_moves: Inbox<PartitionId, LeaderMove>,
+    below_tier: Inbox<PartitionId, ()>,
 }
 
 impl Shared {
@@ -107,9 +108,18 @@ impl Replicas {
     pub(crate) fn new(node: &Node) -> Arc<Replicas> {
         let (node_id, clock) = (node.id, Arc::clone(&node.host.clock));
         let witness = node.is_witness().then(Witness::default);
-        let (fetchers, new_fetchers, proposals, withdrawals, leader_moves) = Default::default();
-        let shared =
-            Arc::new(Shared { node_id, witness, clock, fetchers, new_fetchers, proposals, withdrawals, leader_moves });
+        let (fetchers, new_fetchers, proposals, withdrawals, leader_moves, below_tier) = Default::default();
+        let shared = Arc::new(Shared {
+            node_id,
+            witness,
+            clock,
+            fetchers,
+            new_fetchers,
+            proposals,
+            withdrawals,
+            leader_moves,
+            below_tier,
+        });
         Arc::new(Replicas {
             by_id: RwLock::default(),
             shared,
@@ -176,6 +186,11 @@ impl Replicas {
     /// Asks the controller to continue a partition without this broker, if the partition has enough other in-sync replicas.
     pub(crate) fn withdraw(&self, id: PartitionId) {
         self.shared.withdrawals.put(id, ());
+    }
+
+    /// Returns the followers whose leader has their next records only in the tier.
+    pub(crate) fn below_tier(&self) -> &Inbox<PartitionId, ()> {
+        &self.shared.below_tier
     }
 
     /// Informs the leaders about brokers that were registered, fenced or unfenced.

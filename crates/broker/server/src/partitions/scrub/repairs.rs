@@ -83,7 +83,12 @@ impl Scrubber {
 impl Attempt<'_> {
     async fn run(&mut self) {
         let log = Arc::clone(&self.partition.log);
-        let Ok((holes, repairs)) = spawn_blocking(move || (log.holes(), log.repairs())).await else { return };
+        let find = move || {
+            // After a failure, the other replicas fill these holes too.
+            let _ = log.skip_tiered_holes();
+            (log.holes(), log.repairs())
+        };
+        let Ok((holes, repairs)) = spawn_blocking(find).await else { return };
         let Finding { report, accepted, can_mix, .. } = &mut *self.finding;
         (report.obstacle, *can_mix) = (None, false);
         if holes.is_empty() {

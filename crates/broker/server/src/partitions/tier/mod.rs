@@ -27,7 +27,13 @@ pub(crate) mod start_loads;
 pub(crate) mod status;
 mod upload;
 
+use std::time::Duration;
+
 use ::tier::FormatError;
+use host::threads::Mutex;
+use protocol::messages::TierEpoch;
+use storage::Throttle;
+use storage::files::leader_epochs::EpochStart;
 use store::StoreError;
 
 pub(crate) use lookup::LAG_DOWNLOADS_MAX;
@@ -46,6 +52,25 @@ pub(crate) struct Tier {
     pieces: pieces::Turns,
     writes: erasures::Writes,
     last_error: status::LastError,
+}
+
+/// A rate in bytes per second, and its use.
+#[derive(Default)]
+struct Quota(Mutex<(u64, Throttle)>);
+
+impl Quota {
+    /// Counts bytes, and returns the pause that the rate demands. A new rate starts without a debt.
+    fn charge(&self, now: Duration, bytes: usize, rate: u64) -> Duration {
+        let mut quota = self.0.lock();
+        if quota.0 != rate {
+            *quota = (rate, Throttle::default());
+        }
+        quota.1.note(now, bytes, rate as f64)
+    }
+}
+
+fn tier_epochs(epochs: &[EpochStart]) -> Vec<TierEpoch> {
+    epochs.iter().map(|it| TierEpoch { epoch: it.epoch, start_offset: it.start_offset }).collect()
 }
 
 /// Why an operation on the tier has failed.

@@ -32,7 +32,14 @@ impl Log {
 
     pub fn offsets(&self) -> LogOffsets {
         let latest_epoch = self.epochs.last().map(|(epoch, _)| *epoch);
-        LogOffsets { start: self.start, end: self.end(), flushed: self.flushed, latest_epoch, first_batch: None }
+        LogOffsets {
+            start: self.start,
+            end: self.end(),
+            flushed: self.flushed,
+            latest_epoch,
+            first_batch: None,
+            tier: None,
+        }
     }
 
     pub fn first_batch(&self) -> Option<FirstBatch> {

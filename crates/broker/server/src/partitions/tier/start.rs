@@ -1,0 +1,189 @@
+//! Starts a log from the tier: for a new replica, a replaced disk, an unclean leader and a restored topic.
+//!
+//! The publisher [checks](Starts::check) a log at each change of its role or its pointer. It never waits for the store: it leaves a
+//! request for [`start_loads`](super::start_loads), and repeats the check with the answer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ::tier::Folder;
+use ::tier::start::{Standing, first_difference, needs_marker};
+use protocol::messages::{TierEpoch, TierPointer};
+use protocol::records::end_txn_marker;
+use storage::{AppendError, AppendInfo, Log, Origin, ProducerEntry, StorageError};
+
+use super::start_loads::{Loaded, TierEnd, Transaction, Wanted};
+use super::{Tier, tier_epochs};
+use crate::log_dirs::directories::OpenDirectory;
+use crate::partitions::Tiered;
+use crate::partitions::replication::{PartitionId, complete_truncation};
+
+/// What the publisher has learned from the store.
+pub(crate) struct Starts {
+    tier: Arc<Tier>,
+    /// The folders in which this process has seen a committed manifest.
+    seen: BTreeMap<PartitionId, Folder>,
+    /// An answer, while the publisher applies its partition.
+    pub(crate) loaded: Option<Loaded>,
+}
+
+/// A replica of a partition with a pointer.
+pub(crate) struct TieredLog<'a> {
+    pub(crate) id: PartitionId,
+    pub(crate) tiered: &'a Tiered,
+    pub(crate) known: &'a metadata::Partition,
+    pub(crate) node_id: i32,
+    pub(crate) log: &'a Arc<Log>,
+    pub(crate) directory: &'a OpenDirectory,
+}
+
+impl Starts {
+    pub(crate) fn new(tier: &Arc<Tier>) -> Starts {
+        Starts { tier: Arc::clone(tier), seen: BTreeMap::new(), loaded: None }
+    }
+
+    pub(crate) fn receive(&mut self, id: PartitionId, loaded: Option<Loaded>) {
+        self.seen.extend(loaded.iter().filter(|it| it.end.is_none()).map(|it| (id, it.tiered.folder.clone())));
+        self.loaded = loaded;
+    }
+
+    pub(crate) fn forget(&mut self, id: PartitionId) {
+        self.seen.remove(&id);
+    }
+
+    /// Starts the log from the tier if that is necessary and possible. Calls `end_role` before it changes the log. Returns `None` if the
+    /// log must wait without a role, or else the offset below which local retention may delete. Blocks on disk I/O.
+    pub(crate) fn check(
+        &self,
+        replica: &TieredLog<'_>,
+        now_ms: i64,
+        end_role: impl Fn(),
+    ) -> Result<Option<i64>, AppendError> {
+        let TieredLog { id, tiered, known, node_id, log, directory } = *replica;
+        complete_truncation(log, directory, known.leader_epoch)?;
+        let stop = || {
+            end_role();
+            log.become_follower(known.leader_epoch)
+        };
+        let empty = TierEnd::default();
+        let end = if tiered.has_records() { self.loaded_end(tiered) } else { Some((&tiered.pointer, &empty)) };
+        if let Some((pointer, end)) = end
+            && replica.standing(pointer)? != Standing::Continues
+        {
+            stop()?;
+            replica.restart(pointer, end)?;
+        }
+        let standing = replica.standing(&tiered.pointer)?;
+        let open = if standing == Standing::Continues { replica.open_transactions() } else { Vec::new() };
+        let mut has_role = standing.allows_role(known.has_committed_records(node_id));
+        if !has_role || !open.is_empty() {
+            stop()?;
+            has_role = has_role && replica.end_transactions(&open, end.map_or(&empty, |(_, end)| end), now_ms)?;
+        }
+        if has_role && standing == Standing::Continues {
+            return Ok(Some(self.stored_end(replica)));
+        }
+        self.tier.loads.ends.put(id, Wanted::End(open.iter().map(transaction_of).collect()));
+        Ok(has_role.then_some(0))
+    }
+
+    /// An older end also brings a log forward. The publisher must know a newer pointer before a log starts there.
+    fn loaded_end(&self, current: &Tiered) -> Option<(&TierPointer, &TierEnd)> {
+        let Loaded { tiered: Tiered { folder, pointer }, end } = self.loaded.as_ref()?;
+        (*folder == current.folder && pointer.end <= current.pointer.end).then_some((pointer, end.as_ref()?))
+    }
+
+    /// A broker with a wrong address of the store keeps its segments, because it could not serve their records as the leader.
+    fn stored_end(&self, &TieredLog { id, tiered, .. }: &TieredLog<'_>) -> i64 {
+        if !tiered.has_records() || self.seen.get(&id) == Some(&tiered.folder) {
+            return tiered.pointer.end;
+        }
+        self.tier.loads.manifests.put(id, Wanted::Manifest);
+        0
+    }
+}
+
+impl TieredLog<'_> {
+    fn standing(&self, pointer: &TierPointer) -> Result<Standing, StorageError> {
+        let log = self.log;
+        let batch = |offset| {
+            let batch = log.batch_with_epoch(offset)?;
+            Ok(batch.map(|it| TierEpoch { epoch: it.partition_leader_epoch, start_offset: it.base_offset }))
+        };
+        Standing::of(pointer, log.log_start_offset()..log.log_end_offset(), |offset| log.listed_epoch(offset), batch)
+    }
+
+    /// Discards a log whose role has ended.
+    fn restart(&self, pointer: &TierPointer, end: &TierEnd) -> Result<(), AppendError> {
+        let _truncating = self.directory.truncating.lock();
+        // A follower can have caught up in the last moment, and have joined the in-sync replicas.
+        let standing = self.standing(pointer)?;
+        if standing == Standing::Continues {
+            return Ok(());
+        }
+        self.save_other_records(standing, pointer, &end.epochs)?;
+        let (partition, from) = (self.log.id(), self.log.log_end_offset());
+        self.log.restart_with(pointer.end, self.known.leader_epoch, &end.producers)?;
+        tracing::info!(%partition, from, to = pointer.end, "the replica continues at the end of the tier");
+        Ok(())
+    }
+
+    /// Saves the records that the tier does not have, if they may have been committed.
+    fn save_other_records(
+        &self,
+        standing: Standing,
+        pointer: &TierPointer,
+        epochs: &[TierEpoch],
+    ) -> Result<(), StorageError> {
+        let (log, start) = (self.log, self.log.log_start_offset());
+        let own = tier_epochs(&log.epochs());
+        let offset = match standing {
+            Standing::Contradicts => first_difference(epochs, &own, start..pointer.end).or(Some(start)),
+            _ => first_difference(epochs, &own, start..log.high_watermark()),
+        };
+        if let Some(offset) = offset
+            && let Some(dir) = self.directory.dir.save_before_truncation(log, offset)?
+        {
+            tracing::error!(
+                partition = %log.id(), offset, dir = %dir.display(),
+                "the replica discards records, because another leader has tiered other records at their offsets. This directory keeps \
+                 them for 7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the transactions of a leader that began in the tier. They have ended, but this log lacks their markers.
+    fn open_transactions(&self) -> Vec<ProducerEntry> {
+        let pointer = &self.tiered.pointer;
+        let is_tiered = |it: &ProducerEntry| needs_marker(pointer, it.current_txn_first_offset, it.last_offset);
+        let leads = self.known.leader == self.node_id && self.tiered.has_records();
+        let has_any =
+            leads && self.log.oldest_open_transaction().is_some_and(|it| it.current_txn_first_offset < pointer.end);
+        if has_any { self.log.producers().into_iter().filter(is_tiered).collect() } else { Vec::new() }
+    }
+
+    /// Appends the markers before any producer can continue one of the transactions. Returns whether all outcomes were known.
+    fn end_transactions(&self, open: &[ProducerEntry], end: &TierEnd, now_ms: i64) -> Result<bool, AppendError> {
+        let marker = |it: &ProducerEntry| {
+            let commits = *end.commits.get(&transaction_of(it))?;
+            Some(end_txn_marker(now_ms, it.producer_id, it.epoch, commits, it.coordinator_epoch.max(0)))
+        };
+        let Some(markers) = open.iter().map(marker).collect::<Option<Vec<_>>>() else { return Ok(false) };
+        let (leader_epoch, mut last) = (self.known.leader_epoch, None);
+        self.log.lead_followers(leader_epoch)?;
+        for marker in markers {
+            last = Some(
+                self.log
+                    .append(marker, AppendInfo { leader_epoch, now_ms, origin: Origin::Marker { is_v2: false } })?,
+            );
+        }
+        last.map_or(Ok(()), |last| last.position.wait())?;
+        tracing::info!(partition = %self.log.id(), transactions = open.len(), "restored the markers of tiered transactions");
+        Ok(true)
+    }
+}
+
+fn transaction_of(producer: &ProducerEntry) -> Transaction {
+    (producer.producer_id, producer.current_txn_first_offset)
+}

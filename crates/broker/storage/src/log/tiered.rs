@@ -1,0 +1,119 @@
+//! The log of a tiered topic. Its log start offset is the first local offset, and the tier has the earlier records.
+//!
+//! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it from a *seed*: a
+//! producer snapshot that the restart does not remove. Recovery repeats the restart, so the seed stays while the journal has that entry.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use super::Log;
+use super::producer_files::{PendingSnapshot, snapshot_path};
+use crate::files::producer_snapshot::{self, ProducerEntry};
+use crate::files::{load_whole, names, store_whole};
+use crate::producers::Producers;
+use crate::{AppendError, StorageError};
+
+/// What the metadata allows retention to delete. Both offsets are 0 after a start.
+#[derive(Default)]
+pub(super) struct TierBounds {
+    start: AtomicI64,
+    stored_end: AtomicI64,
+}
+
+impl Log {
+    /// Lets retention delete all committed records below `start`, and those below `stored_end` by
+    /// [`local_retention`](crate::LogConfig::local_retention). The caller has checked that the tier has the latter records of this log.
+    pub fn set_tier(&self, start: i64, stored_end: i64) {
+        self.tier.start.store(start, Ordering::Release);
+        self.tier.stored_end.store(stored_end, Ordering::Release);
+        self.context.work.disk_may_have_space();
+    }
+
+    pub(super) fn tier_start(&self) -> i64 {
+        self.tier.start.load(Ordering::Acquire)
+    }
+
+    pub(super) fn stored_end(&self) -> i64 {
+        self.tier.stored_end.load(Ordering::Acquire)
+    }
+
+    /// Returns the leader epoch of an offset, according to the list of epochs.
+    pub fn listed_epoch(&self, offset: i64) -> Option<i32> {
+        self.epochs.read().epoch_at(offset)
+    }
+
+    /// Like [`restart_at`](Log::restart_at), with the producers that the tier has at `offset`. A crash leaves either the new log with
+    /// these producers, or the old log, or an empty log at offset 0.
+    ///
+    /// # Errors
+    /// Those of [`restart_at`](Log::restart_at).
+    pub fn restart_with(
+        self: &Arc<Self>,
+        offset: i64,
+        leader_epoch: i32,
+        producers: &[ProducerEntry],
+    ) -> Result<(), AppendError> {
+        self.store_seed(offset, &Producers::from_snapshot(producers, 0, i64::MAX))?;
+        self.restart_at(offset, leader_epoch)
+    }
+
+    fn seed_path(&self, offset: i64) -> PathBuf {
+        self.dir().join(names::of_offset(offset, names::PRODUCER_SEED))
+    }
+
+    fn store_seed(&self, offset: i64, producers: &Producers) -> Result<(), StorageError> {
+        // The journal would restore the directory of a new log, but not the seed in it.
+        self.flush_new_names(&mut self.destage.lock())?;
+        let bytes = PendingSnapshot::at_roll(offset, producers).encode(&self.partition_dir);
+        Ok(store_whole(&*self.partition_dir.disk, &self.seed_path(offset), &bytes)?)
+    }
+
+    /// Returns the producers of a log that has just started again. With a seed, it leaves the same files as the expiry of all records:
+    /// an empty segment and its snapshot.
+    pub(super) fn seeded_producers(&self, offset: i64) -> Result<Producers, StorageError> {
+        let disk = &*self.partition_dir.disk;
+        let Some(seed) = load_whole(disk, &self.seed_path(offset))? else { return Ok(Producers::default()) };
+        if producer_snapshot::decode(&seed).is_err() {
+            tracing::warn!(log = %self.id, offset, "the producer state from the tier is damaged, so a retried batch can appear twice");
+        }
+        self.create_first_segment()?;
+        self.destage.lock().finished = false;
+        store_whole(disk, &snapshot_path(&self.partition_dir, offset), &seed)?;
+        self.rebuild_producers(offset)
+    }
+
+    /// Gives an empty copy in another log directory the producers of the records that only the tier has.
+    pub(super) fn seed_copy(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
+        let offset = copy.log_start_offset();
+        if self.config.load().local_retention.is_none() || offset == 0 || !copy.is_empty() || copy.producer_count() > 0
+        {
+            return Ok(());
+        }
+        copy.store_seed(offset, &self.rebuild_producers(offset)?)?;
+        copy.restart_copy(offset)
+    }
+
+    /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. The next upload can need it.
+    pub(super) fn keep_producers_at(&self, offset: i64) -> Result<(), StorageError> {
+        if offset > self.stored_end()
+            || offset <= self.log_start_offset()
+            || self.partition_dir.load_snapshot(offset).is_some()
+        {
+            return Ok(());
+        }
+        let bytes = PendingSnapshot::at_roll(offset, &self.rebuild_producers(offset)?).encode(&self.partition_dir);
+        Ok(store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, offset), &bytes)?)
+    }
+
+    /// Raises the local start past the [holes](Log::holes) whose records the tier has. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// Those of [`advance_log_start`](Log::advance_log_start).
+    pub fn skip_tiered_holes(self: &Arc<Self>) -> Result<(), StorageError> {
+        let stored_end = self.stored_end();
+        let Some(hole) = self.holes().into_iter().rfind(|hole| hole.start < stored_end) else { return Ok(()) };
+        let next_segment = self.segments.read().iter().map(|it| it.base_offset()).find(|base| *base >= hole.end);
+        self.advance_log_start(next_segment.map_or(stored_end, |base| base.min(stored_end)))
+    }
+}

@@ -1,0 +1,173 @@
+//! The log of a tiered topic: local retention, and the start from the tier.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use host::Disk;
+use host::sim::{SeededRandom, SimDisk};
+use protocol::compression::Compression;
+use protocol::records::{BatchBuilder, end_txn_marker};
+use storage::{AppendError, AppendInfo, Log, LogConfig, LogDir, Origin, ProducerEntry, RetentionRules};
+
+use crate::support::*;
+
+/// Each record has expired at once, by both kinds of retention.
+fn tiered() -> LogConfig {
+    let retention = RetentionRules { delete: true, ms: None, bytes: Some(0) };
+    LogConfig { retention, local_retention: Some(retention), file_delete_delay_ms: 0, ..small_segments() }
+}
+
+fn start(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
+    let (dir, _) = open(disk, 1).expect("the disk works");
+    let log = dir.lead_log(&id("t", 0), tiered()).expect("the disk works");
+    (dir, log)
+}
+
+fn append(log: &Arc<Log>, batch: Bytes, origin: Origin) -> Result<i64, AppendError> {
+    let appended = log.append(batch, AppendInfo { origin, ..info() })?;
+    appended.position.wait()?;
+    Ok(appended.base_offset)
+}
+
+/// A record that fills half a segment.
+fn of_producer(producer_id: i64, sequence: i32) -> BatchBuilder {
+    BatchBuilder::new(0, Compression::None).producer(producer_id, 0, sequence).append(
+        NOW_MS,
+        None,
+        Some(&[7; 3_500]),
+        &[],
+    )
+}
+
+/// Producer 1 writes offset 0. Producer 2 leaves a transaction open at the offsets 1 to 9. Segments start at the even offsets.
+fn filled(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
+    let (dir, log) = start(disk);
+    let transaction = (0..9).map(|sequence| of_producer(2, sequence).transactional());
+    for batch in [of_producer(1, 0)].into_iter().chain(transaction) {
+        append(&log, batch.build(), Origin::Client).expect("the disk works");
+    }
+    dir.checkpoint().expect("the disk works");
+    (dir, log)
+}
+
+fn start_after_retention(dir: &LogDir, log: &Log) -> i64 {
+    dir.apply_retention().expect("the disk works");
+    log.log_start_offset()
+}
+
+#[sim::test]
+fn local_retention_deletes_only_tiered_segments_and_those_below_the_start() {
+    let disk = SimDisk::new();
+    let (dir, log) = filled(&disk);
+    assert_eq!(start_after_retention(&dir, &log), 0);
+    assert_eq!(disk.files("010.log").len(), 1, "the expired active segment is closed for its upload");
+    log.set_tier(0, 3);
+    assert_eq!(start_after_retention(&dir, &log), 2);
+    log.set_tier(6, 0);
+    assert_eq!(start_after_retention(&dir, &log), 6);
+    log.set_tier(6, 10);
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    let (dir, log) = start(&disk);
+    assert_eq!(start_after_retention(&dir, &log), 6, "a start forgets what the tier has");
+    log.set_tier(6, 10);
+    assert_eq!((start_after_retention(&dir, &log), log.size_bytes()), (10, 0));
+}
+
+#[sim::test]
+fn a_full_disk_frees_only_tiered_segments() {
+    let disk = SimDisk::new();
+    let (dir, log) = filled(&disk);
+    log.set_tier(0, 4);
+    disk.set_free_bytes(Some(0));
+    wait_until("the disk stays full", || {
+        let _ = dir.checkpoint();
+        append(&log, batch(1, 1, 3_500), Origin::Client).is_err() && log.log_start_offset() > 0
+    });
+    assert_eq!(log.log_start_offset(), 4);
+}
+
+#[sim::test]
+fn producers_and_aborts_survive_local_retention_a_crash_and_a_move() {
+    let disk = SimDisk::new();
+    let (dir, log) = filled(&disk);
+    append(&log, end_txn_marker(NOW_MS, 2, 0, false, 0), Origin::Marker { is_v2: false }).unwrap();
+    disk.remove_file(&disk.files("004.snapshot")[0]).unwrap();
+    log.set_tier(0, 4);
+    assert_eq!(start_after_retention(&dir, &log), 4);
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    let (_dir, log) = start(&disk);
+    let (other, _) = LogDir::open(host(&SimDisk::new(), 2), Path::new(DIR), small_options()).unwrap();
+    let copy = other.create_future_log(log.id(), tiered(), 4).unwrap();
+    while log.copy_to(&copy).unwrap() > 0 {}
+    let moved = other.promote_future_log(&log.id().topic_partition()).unwrap().unwrap();
+    moved.become_leader(info().leader_epoch).unwrap();
+    for log in [log, moved] {
+        assert_eq!(append(&log, of_producer(1, 0).build(), Origin::Client).unwrap(), 0, "the retry is a duplicate");
+        let aborted = log.aborted_transactions(4, 6).unwrap();
+        assert_eq!(Vec::from_iter(aborted.iter().map(|it| (it.producer_id, it.last_offset))), [(2, 10)]);
+    }
+}
+
+#[sim::test]
+fn a_hole_in_tiered_records_only_raises_the_local_start() {
+    let disk = SimDisk::new();
+    let (_dir, log) = filled(&disk);
+    ["002.log", "006.log"].iter().for_each(|name| disk.flip_bit(&disk.files(name)[0], 8_000).unwrap());
+    log.scans().iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
+    log.skip_tiered_holes().unwrap();
+    assert_eq!(log.holes(), [2..3, 6..7]);
+    log.set_tier(0, 6);
+    log.skip_tiered_holes().unwrap();
+    assert_eq!((log.log_start_offset(), log.holes().first()), (4, Some(&(6..7))));
+}
+
+/// Starts at offset 100, and continues. Notes the end of what is durable.
+fn start_from_tier(
+    dir: &LogDir,
+    log: &Arc<Log>,
+    producers: &[ProducerEntry],
+    end: &mut i64,
+) -> Result<(), AppendError> {
+    let leader_epoch = info().leader_epoch;
+    log.become_follower(leader_epoch)?;
+    log.restart_with(100, leader_epoch, producers)?;
+    *end = 100;
+    log.become_leader(leader_epoch)?;
+    for number in 0..3 {
+        dir.checkpoint()?;
+        *end = append(log, batch(number, 1, 3_500), Origin::Client)? + 1;
+    }
+    Ok(())
+}
+
+#[sim::test]
+fn a_log_that_has_reached_the_end_of_the_tier_has_its_producers_after_any_power_failure() {
+    let producers = filled(&SimDisk::new()).1.producers();
+    for has_records in [false, true] {
+        for changes in 0.. {
+            let (disk, mut end) = (SimDisk::new(), 0);
+            let (dir, log) = start(&disk);
+            (0..3 * u64::from(has_records)).for_each(|it| _ = append(&log, batch(it, 1, 3_500), Origin::Client));
+            disk.cut_power_after(changes, 7);
+            let is_complete = start_from_tier(&dir, &log, &producers, &mut end).is_ok();
+            let mut running = (dir, log);
+            for round in 0..2 {
+                disk.lose_power(&SeededRandom::new(changes + round));
+                drop(running);
+                running = start(&disk);
+                let log = &running.1;
+                assert!(log.log_end_offset() >= end, "{changes} changes");
+                let expected = if log.log_end_offset() >= 100 { (100, producers.clone()) } else { (0, Vec::new()) };
+                assert_eq!((log.log_start_offset(), log.producers()), expected, "{changes} changes, round {round}");
+                assert_eq!(read_all(log, expected.0).len() as i64, log.log_end_offset() - expected.0);
+            }
+            if is_complete {
+                assert!(disk.files(".seed").is_empty());
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of the formats and the rules of the tier.
+
+mod backup;
+mod formats;
+mod reading;
+mod restore;
+mod start;
+mod uploads;

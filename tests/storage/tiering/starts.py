@@ -1,0 +1,90 @@
+"""A replica starts from the tier in the middle of a transaction, or cannot see the store."""
+
+from tests.harness.checks import same
+from tests.harness.isolation import check_none_hangs
+from tests.replication.cluster.topics import LATEST, expect
+from tests.replication.cluster.transactions import RawProducer
+from tests.storage.tiering.replicas import ALONE, UNCLEAN, lead
+from tests.storage.tiering.tiers import EARLIEST_LOCAL, LATEST_TIERED, History
+
+
+def lose_marker(cluster, committed, has_record):
+    """Broker 2 misses a marker right after the tier's end, and perhaps the transaction's record too. Returns the topic."""
+    topic = History(cluster.start(), f"marker-{committed}-{has_record}", [1, 2], UNCLEAN)
+    producer = RawProducer(topic)
+    if not has_record:
+        cluster[2].stop()
+    same(expect(producer.produce("open"))["base_offset"], 0)
+    if has_record:
+        cluster[2].stop()
+    cluster.until(lambda: 1 in topic.segments(cluster[1]), "the segment is closed")
+    topic.keep_local().expected |= {0: b"open"} if committed else {}
+    producer.end(committed)
+    cluster.until(lambda: topic.offset(LATEST_TIERED) == 0, "the tier has the record without its marker")
+    cluster[1].stop()
+    cluster.start(2)
+    return topic
+
+
+def lost_markers(cluster):
+    """an unclean leader ends the transactions that began in the tier with their outcomes"""
+    for committed, has_record in ((True, False), (False, False), (False, True)):
+        topic = lose_marker(cluster, committed, has_record)
+        same(topic.add(3).offset(LATEST), 5)
+        check_none_hangs(cluster, topic.name)
+        lead(topic.check_records(), 1).check_records()
+        cluster.wait_until_in_sync()
+
+
+def running_transaction(cluster):
+    """a new leader does not commit a running transaction that began below the log start offset"""
+    topic = History(cluster, "running", [1, 2], ALONE)
+    producer = RawProducer(topic)
+    cluster[2].stop()
+    expect(producer.produce("deleted"))
+    expect(topic.add(5).delete_records(6))
+    cluster.start().wait_until_in_sync()
+    lead(topic, 2).add(5)
+    cluster.until(lambda: topic.offset(LATEST_TIERED) == 10, "a leader that does not know the transaction extends the tier")
+    expect(producer.produce("aborted", sequence=1))
+    lead(topic, 1).add(1)
+    producer.end(False)
+    topic.add(1).wait_until_only_in_tier().check_records(6)
+
+
+def other_store(cluster):
+    """a follower with another store catches up from its leader, keeps its segments, and says why"""
+    topic, node = History(cluster, "unshared", [1, 2], ALONE).add().wait_until_only_in_tier().keep_local().add(5), cluster[2]
+    node.stop()
+    topic.add()
+    cluster.until(lambda: topic.offset(LATEST_TIERED) > 300, "the tier passes the follower")
+    right, node.extra = node.extra, node.extra | {"rsm.config.url": f"{cluster.store.url}-other"}
+    cluster.start().wait_until_in_sync()
+    topic.configure({"local.retention.ms": 1})
+    cluster.until(lambda: topic.offset(EARLIEST_LOCAL) == 405 and 405 in topic.segments(node), "both replicas apply the retention")
+    cluster.until(lambda: "keeps the local segments" in node.log.read_text(), "the follower reports its store", 120)
+    same(topic.segments(node)[0], 200)
+    node.stop()
+    node.extra = right
+    lead(topic, 2).wait_until_only_in_tier().check_records()
+
+
+def idle_witness(cluster):
+    """a witness joins a leader without local records, and passes the new records to a broker that has the old ones"""
+    topic, node = History(cluster, "idle"), cluster[2]
+    node.stop()
+    right, node.extra = node.extra, node.extra | {"log.initial.task.delay.ms": 3_600_000}
+    cluster.start().wait_until_in_sync()
+    topic.add()
+    cluster.until(lambda: topic.offset(EARLIEST_LOCAL) == 200, "only the leader deletes its segments")
+    topic.keep_local()
+    node.stop()
+    node.extra = right
+    topic.add(5)
+    cluster[1].kill()
+    cluster.start(2)
+    same(topic.add(5).offset(EARLIEST_LOCAL), 0)
+    lead(topic.check_records(), 1).check_records()
+
+
+LONG_SCENARIOS = [other_store, lost_markers, running_transaction]
