@@ -16,8 +16,13 @@ impl Startup {
     /// Reads files only with [`Secrets::Readable`].
     pub fn of(properties: &Properties, secrets: Secrets) -> Startup {
         let config = usable_config(properties);
+        let errors_of = |properties| BrokerConfig::new(properties).err().unwrap_or_default();
+        let first = errors_of(properties);
+        // The server finds a missing store only after the other settings are valid.
+        let mut later = config.as_ref().map(|config| errors_of(&config.values().file)).unwrap_or_default();
+        later.retain(|error| first.iter().all(|known| known.message != error.message));
         Startup {
-            setting_errors: BrokerConfig::new(properties).err().unwrap_or_default(),
+            setting_errors: [first, later].concat(),
             security_errors: config.iter().flat_map(|config| security_errors(config, secrets)).collect(),
             config,
         }
