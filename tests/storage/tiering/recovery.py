@@ -174,7 +174,8 @@ def way_back(cluster):
     check("still uploads" in download(cluster, cluster[1], code=1).stderr, "the download did not check the settings")
     cluster.start().wait_until_in_sync()
     for topic in (idle, history):
-        topic.configure(READ_ONLY)
+        # Apache Kafka can fail on a tiny index that has overflowed: see docs/known-issues.md.
+        topic.configure(READ_ONLY | {"segment.index.bytes": 1 << 20})
         topic.keep_local()
     for node in cluster.brokers:
         history.add()
