@@ -1,0 +1,46 @@
+//! The envelope of all files in the store that are not batches: a version (i16), a message, and the CRC-32C of both (u32).
+
+use bytes::Bytes;
+use protocol::records::BatchError;
+use protocol::{DecodeError, Message, Reader, Writer};
+
+/// Why bytes from the store, or for the store, are unusable.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum FormatError {
+    /// The bytes are incomplete or have changed.
+    #[error("the checksum is wrong")]
+    Checksum,
+    /// The checksum is right, so another program or a later version wrote the file.
+    #[error("this version of Yeoul does not know the format: {0}")]
+    Unknown(#[from] DecodeError),
+    /// The batch that should start at or after this offset is damaged.
+    #[error("the batch at offset {0} is damaged: {1}")]
+    Batch(i64, BatchError),
+    /// The batch that should start at or after this offset has lower offsets.
+    #[error("the batch at offset {0} overlaps the previous batch")]
+    Overlap(i64),
+}
+
+/// Encodes a message of `schemas/tier.txt` in its last version.
+///
+/// # Panics
+/// A field exceeds the limits of the protocol, such as 2 GiB for bytes.
+pub fn seal<M: Message>(message: &M) -> Bytes {
+    let mut writer = Writer::new();
+    writer.i16(M::MAX_VERSION);
+    message.encode(&mut writer, M::MAX_VERSION).expect("the last version has all fields");
+    let body = writer.into_bytes();
+    [&body[..], &crc32c::crc32c(&body).to_be_bytes()].concat().into()
+}
+
+/// The inverse of [`seal`].
+///
+/// # Errors
+/// [`FormatError::Checksum`] or [`FormatError::Unknown`].
+pub fn unseal<M: Message>(bytes: Bytes) -> Result<M, FormatError> {
+    let checked = bytes.split_last_chunk().filter(|(body, crc)| crc32c::crc32c(body) == u32::from_be_bytes(**crc));
+    let (body, _) = checked.ok_or(FormatError::Checksum)?;
+    let mut reader = Reader::new(bytes.slice(..body.len()));
+    let version = reader.i16()?;
+    Ok(M::decode(&mut reader, version)?)
+}
