@@ -57,18 +57,17 @@ const FILES: &[&str] = &[
     "share-records",
     "tiering-records",
     "quorum",
-    OWN_FILE,
 ];
 
 /// Yeoul's own messages. They join the enums of Kafka's requests, responses and metadata records.
-const OWN_FILE: &str = "erasure";
+const OWN_FILES: &[&str] = &["erasure", "tier"];
 
 fn generate(schemas: &Path) -> String {
     let files: Vec<(&str, Vec<Message>)> =
-        FILES.iter().map(|name| (*name, schema::parse(&read(schemas, &format!("{name}.txt"))))).collect();
+        FILES.iter().chain(OWN_FILES).map(|name| (*name, schema::parse(&read(schemas, &format!("{name}.txt"))))).collect();
     let modules: String = files.iter().map(|(_, messages)| messages::modules(messages)).collect();
     let enums = ENUMS.iter().map(|(file, kind, name, doc, suffix)| {
-        let joins = |known: &str| known == OWN_FILE && ["messages", "metadata-records"].contains(file);
+        let joins = |known: &str| OWN_FILES.contains(&known) && ["messages", "metadata-records"].contains(file);
         let of_file =
             files.iter().filter(|(known, _)| known == file || joins(known)).flat_map(|(_, messages)| messages);
         let chosen: Vec<&Message> = of_file.filter(|message| message.kind == *kind).collect();
