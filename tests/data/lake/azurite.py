@@ -1,53 +1,16 @@
 """The tables on Azurite, Microsoft's emulator of Azure's blob storage."""
 
-import base64
-import os
-import subprocess
 import tempfile
-from pathlib import Path
 
 from tests.data.lake.bucket import merge_large_files
 from tests.data.lake.crashes import Crashes
 from tests.data.lake.erasure import NO_GRACE, Erasures
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, load_extension, producer_for, send
-from tests.harness.broker import Broker, Runner, free_ports
+from tests.harness.broker import Broker
 from tests.harness.checks import wait_until
+from tests.harness.object_stores import Azurite
 
-VERSION = "3.35.0"
-ACCOUNT, KEY = "lake", base64.b64encode(b"lake-secret").decode()
-
-
-def program():
-    """npm downloads the package once."""
-    folder = Path(os.environ.get("YEOUL_CACHE", Path.home() / ".cache" / "yeoul")) / f"azurite-{VERSION}"
-    path = folder / "node_modules" / ".bin" / "azurite-blob"
-    if not path.exists():
-        subprocess.run(["npm", "install", "--silent", "--ignore-scripts", "--prefix", folder, f"azurite@{VERSION}"], check=True)
-    return path
-
-
-class Azurite(Runner):
-    """A server with the container `tables`."""
-
-    def __init__(self, home):
-        home.mkdir()
-        self.address = f"127.0.0.1:{free_ports(8)[-1]}"
-        command = [program(), "--blobPort", self.address.partition(":")[2], "--location", home, "--disableTelemetry", "--skipApiVersionCheck"]
-        with open(home / "log", "wb") as log:
-            self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={**os.environ, "AZURITE_ACCOUNTS": f"{ACCOUNT}:{KEY}"})
-
-    def files(self):
-        from pyarrow.fs import AzureFileSystem
-        return AzureFileSystem(ACCOUNT, account_key=KEY, blob_storage_authority=self.address, dfs_storage_authority=self.address,
-                               blob_storage_scheme="http", dfs_storage_scheme="http")
-
-    def create_container(self):
-        try:
-            self.files().create_dir("tables")
-            return True
-        except OSError:
-            return False
+ACCOUNT, KEY = Azurite.ACCOUNT, Azurite.SECRET
 
 
 def old_versions_are_deleted(server, broker, lake):
@@ -65,8 +28,7 @@ def old_versions_are_deleted(server, broker, lake):
 
 
 def run(suite, broker):
-    with Azurite(broker.home / "azurite") as server:
-        wait_until(server.create_container, PATIENCE_SECONDS, "Azurite creates the container", pause=0.5)
+    with Azurite(broker.home / "azurite", "tables") as server:
         endpoint = f"http://{server.address}/{ACCOUNT}"
         environment = {"AZURE_STORAGE_ACCOUNT_NAME": ACCOUNT, "AZURE_STORAGE_ACCOUNT_KEY": KEY, "AZURE_STORAGE_ENDPOINT": endpoint, "AZURE_ALLOW_HTTP": "true"}
         login = f"DefaultEndpointsProtocol=http;AccountName={ACCOUNT};AccountKey={KEY};BlobEndpoint={endpoint}"

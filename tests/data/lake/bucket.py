@@ -1,12 +1,8 @@
 """The tables on a real S3 server, SeaweedFS, which checks the signatures of requests."""
 
-import json
 import os
 import random
-import subprocess
-import sys
 import tempfile
-from pathlib import Path
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
@@ -14,39 +10,11 @@ from tests.data.lake.crashes import Crashes
 from tests.data.lake.erasure import Erasures
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, producer_for, send, summary
 from tests.data.lake.widening import PRICES, TOTALS, Prices
-from tests.harness.broker import Broker, Runner, free_ports
+from tests.harness.broker import Broker
 from tests.harness.checks import same, wait_until
+from tests.harness.object_stores import SeaweedFs
 
-KEY, SECRET = "lake", "lake-secret"
-
-
-class SeaweedFs(Runner):
-    """A server with the bucket `tables`."""
-
-    def __init__(self, home):
-        home.mkdir()
-        identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin", "Read", "Write", "List"]}
-        (home / "s3.json").write_text(json.dumps({"identities": [identity]}))
-        names = [f"-{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
-        ports = free_ports(len(names) + 8)[8:]
-        self.address = f"127.0.0.1:{ports[0]}"
-        command = [Path(sys.executable).parent / "weed", "server", f"-dir={home}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
-                   f"-s3.config={home}/s3.json", "-s3.port.iceberg=0", "-master.telemetry=false", "-master.volumeSizeLimitMB=256",
-                   "-volume.max=32", *(f"{name}={port}" for name, port in zip(names, ports))]
-        with open(home / "log", "wb") as log:
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=home)
-
-    def storage(self):
-        from pyarrow.fs import S3FileSystem
-        return S3FileSystem(access_key=KEY, secret_key=SECRET, endpoint_override=self.address, scheme="http", region="us-east-1",
-                            allow_bucket_creation=True)
-
-    def create_bucket(self):
-        try:
-            self.storage().create_dir("tables")
-            return True
-        except OSError:
-            return False
+KEY, SECRET = SeaweedFs.KEY, SeaweedFs.SECRET
 
 
 def merge_large_files(broker, lake, secret, topic="bucket-large"):
@@ -73,8 +41,7 @@ def widen(broker, lake, secret):
 
 def run(suite, broker):
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-    with SeaweedFs(broker.home / "seaweedfs") as server:
-        wait_until(server.create_bucket, PATIENCE_SECONDS, "SeaweedFS creates the bucket", pause=0.5)
+    with SeaweedFs(broker.home / "seaweedfs", "tables") as server:
         environment = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
                        "AWS_ENDPOINT": f"http://{server.address}", "AWS_ALLOW_HTTP": "true"}
         secret = f"create secret (type s3, key_id '{KEY}', secret '{SECRET}', endpoint '{server.address}', url_style 'path', use_ssl false)"
@@ -89,6 +56,6 @@ def run(suite, broker):
             suite.step("S3: the sum is exact after each widening", widen, broker, lake, secret)
         if broker.kind == "yeoul":
             with Broker(tempfile.mkdtemp(dir=broker.home)) as own, Lake(own, location="s3://tables/erasure", environment=environment) as lake:
-                erasures = Erasures(own, lake, server.storage(), secret, properties)
+                erasures = Erasures(own, lake, server.files(), secret, properties)
                 suite.step("S3: an erasure leaves no copy", erasures.grace, "t-erased")
                 suite.step("S3: a drop deletes one table", erasures.dropping, "t-dropped")

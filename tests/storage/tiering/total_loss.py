@@ -1,0 +1,171 @@
+"""All data directories vanish under load. A new cluster with the same id restores them from the same store."""
+
+import bisect
+import itertools
+import json
+import random
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+from confluent_kafka import Consumer, KafkaException, TopicPartition
+
+from tests.harness.batch import WRITTEN_MS
+from tests.harness.checks import check, same, wait_until
+from tests.harness.clusters import SECONDS_MAX
+from tests.harness.isolation import check_none_hangs, read_committed
+from tests.storage.tiering.tiers import LATEST_TIERED, TIERED, History, TieredCluster
+
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+# The segment of `quiet` never closes, so only pieces have its records.
+PARTITIONS = [("orders", 0), ("orders", 1), ("orders", 2), ("quiet", 0)]
+LOST_SECONDS_MAX = 70
+
+
+def record_at(topic, index, offset):
+    name = f"{topic}-{index}-{offset}".encode()
+    return {"key": name, "value": random.Random(name).randbytes(500), "timestamp": WRITTEN_MS + offset, "headers": [("name", name)]}
+
+
+class Load:
+    """An idempotent and a transactional producer write until `has_ended` is set."""
+
+    def __init__(self, cluster):
+        self.cluster, self.has_ended = cluster, threading.Event()
+        # The time of each record's acknowledgement, by offset.
+        self.times = {partition: [] for partition in PARTITIONS}
+        # (offset, value) of the transactions that the producer tried to commit. Each has two records.
+        self.payments = []
+
+    def write_records(self):
+        producer = self.cluster.producer(**{"linger.ms": 50})
+        for offset in itertools.takewhile(lambda _: not self.has_ended.wait(0.005), itertools.count()):
+            for (topic, index), times in self.times.items():
+                producer.produce(topic, partition=index, **record_at(topic, index, offset),
+                                 on_delivery=lambda error, _, times=times: error or times.append(time.monotonic()))
+            producer.poll(0)
+        producer.purge()
+
+    def write_transactions(self):
+        producer = self.cluster.transactional_producer("payments")
+        for number in itertools.takewhile(lambda _: not self.has_ended.wait(0.05), itertools.count()):
+            commits = number % 3 > 0
+            producer.begin_transaction()
+            for part in ("debit", "credit"):
+                producer.produce("payments", f"{part} {number}",
+                                 on_delivery=lambda error, it: commits and not error and self.payments.append((it.offset(), it.value())))
+            self.repeat(producer.flush)
+            self.repeat(producer.commit_transaction if commits else producer.abort_transaction)
+
+    def repeat(self, call):
+        """Short timeouts let the thread end soon after the cluster."""
+        while not self.has_ended.is_set():
+            try:
+                if not call(0.5):
+                    return
+            except KafkaException as error:
+                check(error.args[0].retriable(), f"the transaction failed: {error}")
+
+    def check_ages(self, ends, now):
+        """Returns the age of the oldest acknowledged record that the store lacks."""
+        ages = [now - times[ends.get(it, 0)] for it, times in self.times.items() if ends.get(it, 0) < bisect.bisect(times, now)]
+        check(max(ages, default=0) <= LOST_SECONDS_MAX, f"the store lacks records of these ages in seconds: {ages}")
+        return max(ages, default=0)
+
+
+def restore(cluster, *flags):
+    """Returns the report, and the ends by (topic, partition)."""
+    source = ["--from", cluster.store.url, "--from-config", cluster[1].home / "server.properties"]
+    report = json.loads(cluster.yeoul("storage", "restore", *source, "--output", "json", *flags).stdout)
+    return report, {(it["topic"], it["partition"]): it["end_offset"] for it in report["partitions"]}
+
+
+def billing(cluster):
+    return closing(Consumer({"bootstrap.servers": cluster.bootstrap, "group.id": "billing", "log_level": 0}))
+
+
+def described(cluster):
+    commands = [("configs", "--describe", "--entity-type", "topics"), ("acls", "--list")]
+    return {line.partition("sensitive")[0] for words in commands for line in cluster.yeoul(*words).stdout.splitlines() if "__" not in line}
+
+
+def prepare(cluster):
+    """Returns a topic without load."""
+    cluster.create_topic("untiered", partitions=2, configs={"cleanup.policy": "compact"})
+    cluster.yeoul("acls", "--add", "--allow-principal", "User:shop", "--producer", "--topic", "orders")
+    small = {"remote.storage.enable": "true", "local.retention.bytes": 1, "segment.index.bytes": 240, "index.interval.bytes": 1}
+    cluster.create_topic("orders", partitions=3, configs=small)
+    cluster.create_topic("payments", partitions=1, configs=small)
+    cluster.create_topic("quiet", partitions=1, configs=TIERED | {"local.retention.ms": -2})
+    with billing(cluster) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 7), TopicPartition("orders", 1, 10**9)], asynchronous=False)
+    return History(cluster, "idle").add()
+
+
+def lose_under_load(cluster, load, seconds):
+    """Rehearses the restore until the store has a part of everything. Returns the time of the loss, and the largest age of a missing record."""
+    begin, ages = time.monotonic(), []
+
+    def is_ready():
+        for writer in filter(lambda it: it.done(), writers):
+            writer.result()
+        now, (report, ends) = time.monotonic(), restore(cluster, "--dry-run")
+        ages.append(load.check_ages(ends, now))
+        is_filled = all(ends.get(it, 0) > 500 for it in PARTITIONS) and ends.get(("payments", 0), 0) > 30 and ends.get(("idle", 0)) == 200
+        return is_filled and report["groups"] and now > begin + seconds
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(load.write_records), pool.submit(load.write_transactions)]
+        try:
+            cluster.until(lambda: any("/metadata." in key for key in cluster.store.keys()), "the store has a backup")
+            wait_until(is_ready, seconds + SECONDS_MAX, "the store has records of all partitions", pause=1)
+            cluster.kill()
+            return time.monotonic(), max(ages)
+        finally:
+            load.has_ended.set()
+
+
+def check_records(cluster, load, ends):
+    for topic, partitions in (("orders", 3), ("quiet", 1)):
+        counts = [0] * partitions
+        for it in read_committed(cluster.bootstrap, topic, partitions, {"check.crcs": True}):
+            found = {"key": it.key(), "value": it.value(), "timestamp": it.timestamp()[1], "headers": it.headers()}
+            same((it.offset(), found), (counts[it.partition()], record_at(topic, it.partition(), it.offset())))
+            counts[it.partition()] += 1
+        same(counts, [ends[topic, index] for index in range(partitions)])
+    # A transaction's marker directly follows its second record.
+    expected = [it for pair in zip(load.payments[::2], load.payments[1::2]) if pair[1][0] + 1 < ends["payments", 0] for it in pair]
+    found = [(it.offset(), it.value()) for it in read_committed(cluster.bootstrap, "payments")]
+    same(found, expected)
+    check_none_hangs(cluster, "payments")
+
+
+def total_loss(cluster, seconds=0):
+    """all disks are lost under load, and the restore has every record up to the printed ends"""
+    idle, load = prepare(cluster), Load(cluster)
+    settings = described(cluster)
+    lost_at, age = lose_under_load(cluster, load, seconds)
+    for node in cluster.nodes:
+        node.replace_disk()
+    source = set(cluster.store.keys())
+    # Other ports keep the old producers out.
+    with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as new:
+        report, ends = restore(new)
+        check_records(new, load, ends)
+        age = max(age, load.check_ages(ends, lost_at))
+        check("untiered" in str(report["missing"]), f"the report lists as missing: {report['missing']}")
+        with billing(new) as consumer:
+            same([it.offset for it in consumer.committed([TopicPartition("orders", it) for it in (0, 1)], SECONDS_MAX)], [7, ends["orders", 1]])
+        new.transactional_producer("payments")
+        same(settings - described(new), set())
+        # A reused producer id would turn these batches into duplicates (Redpanda #15054).
+        idle.cluster = new
+        same(len(idle.add().add().check_records().expected), 600)
+        new.until(lambda: idle.offset(LATEST_TIERED) > 400, "the new cluster uploads")
+        same(source - set(cluster.store.keys()), set())
+    return f"{sum(ends.values()):,} offsets; the store was at most {age:.0f} s behind"
+
+
+def default_timing(cluster):
+    """with the default intervals, the store always has each record that is older than 70 s"""
+    return total_loss(cluster, seconds=2 * LOST_SECONDS_MAX + 30)
