@@ -200,6 +200,7 @@ fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Mark
         .charge(Part::Storage, AWS, "disk.gp3", disk_gib)
         .charge(Part::Storage, AWS, "disk.gp3.throughput-above-125", extra_throughput)
         .charge(Part::Storage, AWS, "object.storage.first-50-TB", tiered_gib)
+        .charge(Part::Storage, AWS, "object.put", workload.tier_puts() * MONTH_HOURS * 3600.0 / 1000.0)
         .cloud_traffic(workload.zone_traffic())
 }
 

@@ -7,6 +7,14 @@ const DISK_BYTES_PER_BYTE: f64 = 1.02;
 const WRITE_CPU: f64 = 1.7;
 const READ_CPU: f64 = 0.26;
 const TLS_WRITE_AND_READ_CPU: (f64, f64) = (0.8, 0.5);
+/// From `bench/tiering.py`, for S3 without TLS.
+const UPLOAD_CPU: f64 = 1.0;
+/// A leader uploads each record in a piece for the restore, and again in its segment.
+const UPLOADS_PER_BYTE: f64 = 2.0;
+/// The size of a piece, and of a part of a segment's upload.
+const PUT_MIB: f64 = 8.0;
+/// The default of `yeoul.tier.backup.interval.ms`.
+const PIECE_SECONDS: f64 = 60.0;
 /// From `docs/large-clusters.md`.
 const REPLICA_BYTES: f64 = 4000.0;
 /// Consumers that are at most this far behind read from memory.
@@ -136,6 +144,17 @@ impl Workload {
         self.local_retention_hours.unwrap_or(self.retention_hours)
     }
 
+    /// Returns the average MiB/s that leaders send to the tier.
+    fn uploads(&self) -> f64 {
+        self.local_retention_hours.map_or(0.0, |_| self.write * UPLOADS_PER_BYTE)
+    }
+
+    /// Returns the write requests to the tier in a second, if each partition gets records in each minute.
+    pub(crate) fn tier_puts(&self) -> f64 {
+        let pieces = self.local_retention_hours.map_or(0.0, |_| f64::from(self.partitions) / PIECE_SECONDS);
+        pieces + self.uploads() / PUT_MIB
+    }
+
     /// Returns the resources that Yeoul needs.
     pub fn demand(&self) -> Demand {
         let (write, read, replicas) = (self.write * self.peak, self.read * self.peak, f64::from(self.replicas));
@@ -144,11 +163,14 @@ impl Workload {
         let (passes, (request_cpus, padding)) =
             if self.has_small_batches { (2.0, small_batch_costs(write, replicas)) } else { (1.0, (0.0, 0.0)) };
         let byte_cpus = (copies * (WRITE_CPU + tls_write) + read * (READ_CPU + tls_read)) * MIB / 1e9;
+        let uploads = self.uploads() * self.peak;
+        // Sending to a bucket always needs TLS.
+        let upload_cpus = uploads * (UPLOAD_CPU + TLS_WRITE_AND_READ_CPU.1) * MIB / 1e9;
         Demand {
             disk_writes: copies * DISK_BYTES_PER_BYTE * passes + padding,
             network_in: copies,
-            network_out: copies - write + read + self.local_retention_hours.map_or(0.0, |_| write),
-            cpus: byte_cpus + request_cpus,
+            network_out: copies - write + read + uploads,
+            cpus: byte_cpus + request_cpus + upload_cpus,
             memory_gib: (self.partition_replicas() * REPLICA_BYTES / MIB + copies * CACHED_SECONDS) / 1024.0,
             stored_gib: gib(self.write, self.disk_hours()) * replicas,
         }

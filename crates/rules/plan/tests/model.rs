@@ -140,8 +140,18 @@ fn the_totals_of_three_rates_are_stable() {
     assert_eq!(at(10.0), [2415.0, 1047.0, 2754.0, 1745.0, 2647.0]);
     assert_eq!(at(100.0), [23_260.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
     let tiered = Workload { replicas: 2, zones: 2, local_retention_hours: Some(6.0), ..three_days(100.0) };
-    let (brokers, witness) = (9500.0, 1300.0);
-    assert_near(offer(Choice::Cloud, tiered, &prices).total().unwrap(), brokers + witness, 0.005);
+    let (brokers, witness, requests) = (9740.0, 1300.0, 350.0);
+    assert_near(offer(Choice::Cloud, tiered, &prices).total().unwrap(), brokers + witness + requests, 0.005);
+}
+
+#[test]
+fn a_tier_costs_two_uploads_of_each_byte_and_22_cents_for_each_partition() {
+    let (prices, untiered) = (Prices::built_in(), three_days(10.0));
+    let tiered = Workload { local_retention_hours: Some(6.0), ..untiered };
+    assert_near(tiered.demand().network_out - untiered.demand().network_out, 2.0 * 10.0 * tiered.peak, 0.001);
+    assert!(tiered.demand().cpus > untiered.demand().cpus);
+    let storage = |partitions| offer(Choice::Cloud, Workload { partitions, ..tiered }, &prices).subtotal(Part::Storage);
+    assert_near(storage(101).unwrap() - storage(100).unwrap(), 0.219, 0.001);
 }
 
 #[test]

@@ -53,7 +53,7 @@ pub struct PlanArgs {
     /// Partitions of all topics, without their replicas [default: 100]
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     partitions: Option<u32>,
-    /// Price a tier in object storage, with this retention on the brokers' disks; Yeoul has no tier yet
+    /// Price a tier in object storage, with this retention on the brokers' disks
     #[arg(long, value_name = "TIME", value_parser = parse_hours, allow_hyphen_values = true)]
     local_retention: Option<f64>,
     /// Clients and brokers use TLS

@@ -161,10 +161,6 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.",
         ),
         ((it.zones, it.replicas) != (3, 3), "Amazon MSK always has 3 replicas in 3 zones in this plan."),
-        (
-            it.local_retention_hours.is_some(),
-            "Yeoul has no tiered storage yet, so you cannot run its choices on AWS as priced.",
-        ),
     ];
     missing.chain(applying(&risks).map(str::to_owned)).collect()
 }
@@ -222,7 +218,7 @@ pub fn assumptions(plan: &Plan) -> Vec<&'static str> {
         ),
         (
             it.local_retention_hours.is_some(),
-            "The tier has the price of the first 50 TB, and free requests. Own servers have no tier.",
+            "The tier has the price of the first 50 TB. Yeoul uploads each record twice, and from each partition once a minute. Own servers have no tier.",
         ),
     ];
     always.into_iter().chain(applying(&texts)).collect()
