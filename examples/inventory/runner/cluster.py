@@ -9,12 +9,14 @@ import time
 from reference import Event
 from runner.processes import PATIENCE, Failure, free_port, listens, say
 
+PROMPT_TIERING = ["log.initial.task.delay.ms=0", "log.retention.check.interval.ms=500", "remote.log.manager.task.interval.ms=500"]
+
 
 class Cluster:
     partitions = 3
 
-    def __init__(self, supervisor, yeoul, address, command_config):
-        self.supervisor, self.yeoul = supervisor, yeoul
+    def __init__(self, supervisor, yeoul, address, command_config, is_tiered):
+        self.supervisor, self.yeoul, self.is_tiered = supervisor, yeoul, is_tiered
         self.prefix, self.has_topics, self.broker = f"inventory-{secrets.token_hex(4)}-", False, None
         self.address = address or self.start_broker()
         self.flags = ["--bootstrap-server", self.address, *(["--command-config", command_config] if command_config else [])]
@@ -27,7 +29,8 @@ class Cluster:
         self.port = free_port()
         self.broker = self.supervisor.start("the broker", [
             self.yeoul, "server", "--data", self.supervisor.folder / "broker", "--port", self.port,
-            "--override", "yeoul.http.listener=", "--override", "group.initial.rebalance.delay.ms=0"])
+            "--override", "yeoul.http.listener=", "--override", "group.initial.rebalance.delay.ms=0",
+            *(f"--override={setting}" for setting in PROMPT_TIERING if self.is_tiered)])
         self.broker.wait_until(lambda: listens(self.port))
         return f"127.0.0.1:{self.port}"
 
@@ -45,6 +48,17 @@ class Cluster:
         self.has_topics = True
         self.command("topics", "--create", "--topic", self.name(suffix), "--partitions", self.partitions, "--config", setting).finish()
         return self.name(suffix)
+
+    def move_to_tier(self, topic):
+        """With --tiered, returns when the broker's log has no record of the topic."""
+        if not self.is_tiered:
+            return
+
+        def offsets(kind):
+            return self.command("get-offsets", "--topic", topic, "--time", kind).finish()
+        self.command("configs", "--alter", "--topic", topic, "--add-config", "remote.storage.enable=true,local.retention.ms=1000").finish()
+        self.broker.wait_until(lambda: offsets("earliest-local") == offsets("latest"))
+        say("ok  the history is only in the tier")
 
     def producer(self, topic):
         return Producer(self.command(

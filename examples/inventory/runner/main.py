@@ -53,10 +53,13 @@ def parse_arguments():
                         help="use this cluster instead of a private broker. The run deletes its own topics and groups at the end")
     parser.add_argument("--command-config", metavar="FILE", type=readable_file, help="properties file with the client settings for that cluster")
     parser.add_argument("--without-service", action="store_true", help="with lake: send the decisions of the reference, so that no Java is needed")
+    parser.add_argument("--tiered", action="store_true", help="keep the history of the events only in tiered storage")
     parser.add_argument("--update-pages", action="store_true", help="with all: write the figures to the two READMEs and their charts")
     arguments = parser.parse_args()
     if arguments.command_config and not arguments.bootstrap_server:
         parser.error("--command-config needs --bootstrap-server")
+    if arguments.tiered and arguments.bootstrap_server:
+        parser.error("--tiered needs the private broker, because a tiered topic raises a feature of its cluster")
     if arguments.without_service and arguments.architecture != "lake":
         parser.error("--without-service works only with lake")
     if arguments.update_pages and arguments.architecture != "all":
@@ -83,7 +86,7 @@ def run(arguments, cleanup):
     supervisor = Supervisor(Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-inventory-"))))
     cleanup.callback(supervisor.stop_all)
     try:
-        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config)
+        cluster = Cluster(supervisor, yeoul, arguments.bootstrap_server, arguments.command_config, arguments.tiered)
         cleanup.callback(cluster.delete_own)
         tools = Tools(supervisor)
         with locked_cache():

@@ -46,6 +46,7 @@ class Scenario:
             self.service = self.site.java("reservations", "streams", "Reservations", self.cluster.name("reservations"),
                                           self.site.requests_topic, self.site.events_topic)
             self.cluster.read(self.site.events_topic, history)
+        self.cluster.move_to_tier(self.site.events_topic)
         self.architectures = []
         for name in self.names:
             say(f"starting {name}")
@@ -120,6 +121,7 @@ class Scenario:
     def change_rule(self):
         say("rule 2 for the whole history: a return goes back on the shelf, and reduces the shipments of its hour")
         self.rule = 2
+        self.cluster.move_to_tier(self.site.events_topic)
         for architecture in self.architectures:
             begin = time.monotonic()
             architecture.change_rule(self.rule, self.sent)

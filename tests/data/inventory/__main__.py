@@ -1,8 +1,8 @@
 """examples/inventory prints the lines of its reference, notices a wrong answer, and leaves nothing behind.
 
-    tests/run inventory [--only=lake,mistakes,cluster,all]
+    tests/run inventory [--only=lake,mistakes,cluster,tiered,all]
 
-Only the area `all` needs Java. NIGHTLY=1 adds it, with INVENTORY_EVENTS events (default: 2 million).
+Only the areas `tiered` and `all` need Java. NIGHTLY=1 adds them. `all` has INVENTORY_EVENTS events (default: 2 million).
 """
 
 import os
@@ -20,7 +20,7 @@ from tests.harness.suite import Suite, selected
 
 EXAMPLE = REPOSITORY / "examples" / "inventory"
 AREAS = ["lake", "mistakes", "cluster"]
-LONG_AREAS = ["all"]
+LONG_AREAS = ["tiered", "all"]
 LAKE = ["lake", "--without-service"]
 
 
@@ -107,6 +107,8 @@ def main():
     if "cluster" in areas:
         with tempfile.TemporaryDirectory(prefix="yeoul-inventory-broker-") as home, Broker(home) as broker:
             suite.step("after SIGTERM, an existing cluster has only its earlier topics", spares_the_cluster, broker)
+    if "tiered" in areas:
+        suite.step("kappa replays a history that is only in the tier", prints_the_reference, 20_000, "kappa", "--tiered")
     if "all" in areas:
         count = int(os.environ.get("INVENTORY_EVENTS", 2_000_000))
         suite.step(f"all three print the reference's lines for {count:,} events, also after kills", prints_the_reference, count, "all")

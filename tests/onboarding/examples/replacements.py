@@ -164,6 +164,7 @@ VARYING = [
     (r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "the id of a member"),
     (r'(?<="timestamp":) ?\d+|\d{4}-\d\d-\d\dT[\d:.]+Z', "a timestamp"),
     (r'(Erasure |--status |[iI]d": ")[\w-]{22}|^[\w-]{22}(?= .* complete )', "the id of an erasure, or of its topic"),
+    (r"^Backup \S+ of cluster \S+", "the ids of a backup and of its cluster"),
     (r'(?<="avg_throughput":)[\d.E]+', "the rate of a producer"),
 ]
 
