@@ -141,6 +141,9 @@ fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>
 }
 
 fn tier_fails(id: i32, error: &str) -> Advice {
+    // A long name loses its end, but a store's error has its cause and its remedy there, after long paths.
+    let (head, tail) = (error.floor_char_boundary(70), error.floor_char_boundary(error.len().saturating_sub(170)));
+    let error = if head < tail { format!("{}…{}", &error[..head], &error[tail..]) } else { error.to_owned() };
     Advice::new(say!("Tiered storage fails on broker {id}", id = number(id)))
         .because(say!("Error: {error}.", error = name(error.trim_end_matches('.'))))
         .because(say!("Reads of tiered messages can fail. Messages stay on the local disks until their upload works."))
