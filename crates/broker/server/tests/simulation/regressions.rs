@@ -60,6 +60,19 @@ fn a_log_that_cannot_be_created_leaves_no_folder() {
     assert_eq!(partition_folders(&disk), 0);
 }
 
+/// The journal lost the creation of the copy, and then reset a log that had no folder.
+#[sim::test]
+fn a_move_to_a_full_disk_leaves_the_directory_online() {
+    let disk = SimDisk::new();
+    let (dir, id) = open_directory(&disk);
+    disk.fail_writes("yeoul.journal", std::io::ErrorKind::StorageFull);
+    assert!(dir.create_future_log(&id, LogConfig::default(), 0).is_err());
+    disk.heal();
+    // This is simulated time.
+    host::threads::sleep(Duration::from_secs(10));
+    dir.create_future_log(&id, LogConfig::default(), 0).unwrap();
+}
+
 /// A client repeated AlterReplicaLogDirs while the disk was slow. The broker forgot the first copy, and never removed it.
 #[sim::test]
 fn concurrent_requests_for_a_move_create_one_copy() {

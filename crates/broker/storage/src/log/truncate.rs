@@ -130,6 +130,16 @@ impl Log {
         Entry { kind, owner: self.clone(), offset, end_offset: i64::MIN, leader_epoch: -1, records: Bytes::new() }
     }
 
+    /// Makes the creation of a log without a directory durable. After an error, the log is unusable. Blocks on disk I/O.
+    pub(crate) fn journal_creation(self: &Arc<Self>) -> Result<(), StorageError> {
+        // A lost entry resets only an intact log. That reset would miss the directory, and take the disk offline.
+        self.status.mark_broken();
+        let journal = &self.context.journal;
+        journal.wait_durable(journal.submit(self.entry(EntryKind::Create, 0))?)?;
+        self.status.clear_broken();
+        Ok(())
+    }
+
     /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset is within a batch,
     /// removes the whole batch. Also removes a gap before the offset.
     ///
@@ -166,6 +176,10 @@ impl Log {
     /// # Errors
     /// Those of [`truncate`](Log::truncate). Also `Invalid` if the offset is so large that later offsets could overflow.
     pub fn restart_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
+        Ok(self.context.finish_truncations(vec![self.begin_restart(offset, leader_epoch)?])?)
+    }
+
+    pub(crate) fn begin_restart(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<Truncation, AppendError> {
         check_offset(offset)?;
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
@@ -174,8 +188,7 @@ impl Log {
             // The journal can hold the deletion of an earlier log of this partition. Recovery would apply it to this empty log.
             self.context.journal.submit(self.entry(EntryKind::Create, 0))?;
         }
-        drop(writer);
-        Ok(self.context.finish_truncations(vec![begun])?)
+        Ok(begun)
     }
 
     /// Begins a truncation, and rejects appends until it is complete if there are records to remove.

@@ -10,7 +10,6 @@ use std::time::Duration;
 use super::LogDir;
 use super::delete::{DELETED, unique_name};
 use crate::files::partition_metadata;
-use crate::journal::EntryKind;
 use crate::log::{Log, LogConfig, LogFiles, Replay};
 use crate::{StorageError, TopicIdPartition, TopicPartition};
 
@@ -54,8 +53,7 @@ impl LogDir {
         let log = Log::create(self.context.clone(), id.clone(), dir, config, start_offset);
         // The journal may still hold the deletion of an earlier log of this partition. Recovery would apply it to a directory that
         // already has its final name.
-        let created = self.context.journal.submit(log.entry(EntryKind::Create, 0))?;
-        self.context.journal.wait_durable(created)?;
+        log.journal_creation()?;
         let disk = &*self.context.host.disk;
         let renamed = disk.rename(&unfinished, log.dir()).and_then(|()| disk.sync_dir(&self.context.dir));
         renamed.map_err(|source| StorageError::io(log.dir(), source))?;
