@@ -11,7 +11,7 @@ from tests.harness.broker import default_kind
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
-from tests.storage.tiering import backups, deletions, downloads, operation, readers, recovery, replicas, starts, stores, total_loss, uploads
+from tests.storage.tiering import backups, deletions, downloads, operation, readers, recovery, replicas, reports, starts, stores, total_loss, uploads
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -34,6 +34,7 @@ LONG_LAYOUTS = {
     "outages": Layout(stores.LONG_SCENARIOS, SINGLE, SeaweedFs),
     "replicas": Layout(replicas.LONG_SCENARIOS, SEPARATE),
     "replica starts": Layout(starts.LONG_SCENARIOS, SEPARATE),
+    "many starts": Layout([starts.many_replicas], [BROKER, BROKER, CONTROLLER]),
     "deletions": Layout(deletions.SCENARIOS, SINGLE),
     "further clients": Layout([*readers.LONG_SCENARIOS, stores.quotas], SINGLE),
     "S3 cluster": Layout([replicas.former_leader, total_loss.total_loss], THREE, SeaweedFs, SHORT_INTERVALS | total_loss.AUTHORIZER),
@@ -45,11 +46,14 @@ LONG_LAYOUTS = {
     "recovery, rehearsal": Layout([recovery.rehearsal], THREE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
     "recovery, damage": Layout([recovery.damage], SINGLE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
     "recovery, second loss": Layout([recovery.second_loss], [BROKER, CONTROLLER]),
+    "recovery, old directory": Layout([recovery.old_directory], SINGLE),
     "recovery, default store": Layout([recovery.default_store], SINGLE),
     "recovery, way back": Layout([recovery.way_back], [BROKER, BROKER, CONTROLLER]),
     "downloads": Layout([downloads.damage, downloads.removed, downloads.lag, downloads.crowd], SINGLE),
     "downloads, slow": Layout([downloads.slow_tools, downloads.dead_letters], SINGLE, SeaweedFs),
     "downloads, cluster": Layout([downloads.epochs], THREE),
+    "reports": Layout(reports.SCENARIOS, SINGLE),
+    "reports, restore": Layout([reports.restored_shapes], SINGLE),
     "witness": Layout([replicas.witness, starts.idle_witness], WITH_WITNESS),
 }
 

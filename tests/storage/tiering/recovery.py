@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import time
 from pathlib import Path
 
 from confluent_kafka import TopicPartition
@@ -14,6 +15,7 @@ from tests.harness.isolation import check_none_hangs
 from tests.replication.cluster.topics import EARLIEST
 from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, Directory, History, TieredCluster
 from tests.storage.tiering.total_loss import AUTHORIZER, billing
+from tests.storage.tiering.uploads import wait_for_adoption
 
 ONLY_PIECES = {"local.retention.ms": -2, "segment.index.bytes": 1 << 20}
 READ_ONLY = {"remote.log.copy.disable": "true", "local.retention.ms": -2, "local.retention.bytes": -2}
@@ -146,6 +148,36 @@ def second_loss(cluster):
     same([path for path, content in source.items() if path.read_bytes() != content], [])
 
 
+def old_directory(cluster):
+    """after each start from an old copy of the directory, a restore has exactly the new records, topics and offsets"""
+    recent, tiered = History(cluster, "recent", configs=ONLY_PIECES).add(10), History(cluster, "tiered")
+    cluster.stop()
+    copy, kept, backups = shutil.copytree(cluster[1].data, Path(cluster.home, "copy")), dict(recent.expected), set()
+    # A restore must not look into this folder.
+    (cluster.store.path / "lost+found").mkdir()
+    (cluster.store.path / "lost+found/backup").touch()
+    for count in (30, 25, 15):
+        cluster.kill()
+        shutil.rmtree(cluster[1].data)
+        shutil.copytree(copy, cluster[1].data)
+        cluster.start()
+        (backup,) = cluster.until(lambda: {path.name for path in cluster.store.path.glob("*/backup/*")} - backups, "a new backup begins")
+        backups.add(backup)
+        wait_for_adoption(cluster, tiered)
+        # The tier remembers this producer, so the next start must not give out its id again.
+        tiered.add(1, timestamp=int(time.time() * 1000)).wait_until_only_in_tier().check_records()
+        recent.expected = dict(kept)
+        commit(cluster, recent.add(count).name, count)
+        History(cluster, f"new-{count}")
+        wait_for_backup(cluster, "--backup", backup, ends={"recent": 10 + count, "tiered": tiered.count, f"new-{count}": 0}, groups=1)
+    cluster.restart()
+    History(cluster, "last")
+    wait_for_backup(cluster, "--backup", backup, topics=4)
+    cluster.lose_all_disks()
+    restore(cluster, cluster.store, "--backup", backup)
+    same(committed(cluster, recent.check_records().name)[0], 15)
+
+
 def download(cluster, node, code=0):
     return cluster.yeoul("storage", "download", "--config", node.home / "server.properties", code=code)
 
@@ -173,6 +205,9 @@ def way_back(cluster):
     cluster[1].stop()
     check("still uploads" in download(cluster, cluster[1], code=1).stderr, "the download did not check the settings")
     cluster.start().wait_until_in_sync()
+    check("Continue only if" in cluster.yeoul("storage", "download", "--help").stdout, "the help lacks the steps that errors refer to")
+    advice = cluster.yeoul("storage", "download", "--check", code=1).stderr
+    check(advice.count("yeoul configs --bootstrap-server ") == 2, f"each topic needs a command for this cluster: {advice}")
     for topic in (idle, history):
         # Apache Kafka can fail on a tiny index that has overflowed: see docs/known-issues.md.
         topic.configure(READ_ONLY | {"segment.index.bytes": 1 << 20})

@@ -4,6 +4,7 @@ import shutil
 
 from tests.harness.bad_disks import flip_middle_byte
 from tests.harness.checks import check, same
+from tests.replication.cluster.transactions import RawProducer
 from tests.replication.cluster.voters import expect_exit, wait_for_line, yeoul
 from tests.storage.tiering.tiers import LATEST_TIERED, History
 
@@ -24,12 +25,16 @@ def lose_changes(cluster, topic, folder):
     copy.rename(folder)
 
 
-def check_continues(cluster, topic):
-    objects = set(topic.objects(".log"))
+def wait_for_adoption(cluster, topic):
     # The request fails while the leader starts from the tier.
     fields = {"replica_id": -1, "topics": [{"name": topic.name, "partitions": [{"timestamp": LATEST_TIERED}]}]}
-    cluster.start().until(lambda: cluster[1].ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]["offset"] == max(topic.expected),
-                          "the leader commits the newest manifest")
+    cluster.until(lambda: cluster[1].ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]["offset"] == max(topic.expected, default=-1),
+                  "the leader commits the newest manifest")
+
+
+def check_continues(cluster, topic):
+    objects = set(topic.objects(".log"))
+    wait_for_adoption(cluster.start(), topic)
     topic.add().wait_until_only_in_tier().check_records()
     check(objects < set(topic.objects(".log")), "the leader has deleted objects")
 
@@ -51,6 +56,16 @@ def recovered_quorum(cluster):
         (cluster[1].data / f"{name}-offset-checkpoint").unlink(missing_ok=True)
     expect_exit(yeoul("storage", "recover-quorum", "--config", cluster[1].write_properties(), "--execute"), 0, "only voter")
     check_continues(cluster, topic)
+
+
+def damaged_manifest(cluster):
+    """the uploads continue when the records of a damaged manifest are deleted"""
+    topic = History(cluster, "flipped").add().wait_until_only_in_tier().wait_until_no_garbage()
+    cluster.kill()
+    flip_middle_byte(cluster.store.path / topic.objects(".manifest")[0])
+    wait_for_line(cluster.start()[1], "`yeoul delete-records` skips it, but also deletes all older records")
+    topic.add().delete_records(200)
+    topic.wait_until_only_in_tier().check_records(200).wait_until_no_garbage()
 
 
 def missing_manifest(cluster):
@@ -113,6 +128,26 @@ def damaged_segment(cluster):
     wait_for_line(topic.leader(), "repaired damaged records")
 
 
+def damaged_aborts(cluster):
+    """a damaged, empty or missing transaction index of a later segment puts no aborted record into the tier"""
+    harms = {"flipped": flip_middle_byte, "empty": lambda path: path.write_bytes(b""), "missing": lambda path: path.unlink()}
+    topics = [History(cluster, f"aborts-{name}", configs=PAUSED) for name in harms]
+    for topic in topics:
+        producer = RawProducer(topic)
+        same(producer.produce("aborted")["base_offset"], 0)
+        topic.add()
+        producer.end(committed=False)
+        topic.add().check_records()
+    cluster[1].stop()
+    for topic, harm in zip(topics, harms.values()):
+        (index,) = (it for it in cluster[1].data.glob(f"{topic.name}-0/*.txnindex") if it.stat().st_size)
+        harm(index)
+    for topic in topics:
+        topic.restore_preferred_leader()
+        topic.configure(RESUMED)
+        topic.wait_until_only_in_tier().check_records()
+
+
 def leader_ahead(cluster):
     """a leader that starts above the tier's end hands over to a replica that has the records"""
     topic, _ = with_waiting_segments(cluster, "ahead", lose_segment)
@@ -134,5 +169,5 @@ def switches(cluster):
     topic.wait_until_only_in_tier().check_records(start)
 
 
-SINGLE_SCENARIOS = [missing_manifest, late_upload, switches, lost_segment, old_backup, recovered_quorum]
-CLUSTER_SCENARIOS = [damaged_segment, leader_ahead]
+SINGLE_SCENARIOS = [missing_manifest, damaged_manifest, late_upload, switches, lost_segment, old_backup, recovered_quorum]
+CLUSTER_SCENARIOS = [damaged_segment, damaged_aborts, leader_ahead]

@@ -33,6 +33,10 @@ type Outcome<T> = oneshot::Receiver<Result<T, StoreError>>;
 
 impl Directory {
     pub(crate) fn new(path: &str, access: Access) -> Result<Directory, StoreError> {
+        // `bucket/prefix` and `file://mnt/tier` are mistakes, and the working directory seldom outlives a container.
+        if access == Access::Write && Path::new(path).is_relative() {
+            return Err(StoreError::Invalid("its URL is a relative path. Use file:///DIRECTORY or s3://BUCKET".into()));
+        }
         let path = std::path::absolute(path).map_err(|why| StoreError::Invalid(why.to_string()))?;
         let root = Arc::new(Root { path, must_exist: AtomicBool::new(access == Access::Read) });
         let [calls, uploads] = [THREADS_MAX; 2].map(|threads| Arc::new(Semaphore::new(threads)));

@@ -3,8 +3,8 @@
 use config::{BrokerConfig, Overrides, describe_topic, validate_topic_configs};
 use metadata::{Image, Partition, ProducerIds};
 use protocol::messages::{
-    MetadataRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition, TierPointerRecord,
-    TierTopicRecord, TopicRecord,
+    MetadataRecord, PartitionRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition,
+    TierIdRecord, TierPointerRecord, TierTopicRecord, TopicRecord,
 };
 use protocol::{ErrorCode, Uuid};
 
@@ -16,6 +16,8 @@ use crate::{Context, Decision, Refusal, coordinator_topics, erasures, tiers};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
 pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
+/// A single node elects itself at most once for each start.
+const LOST_ELECTIONS_MAX: i32 = 1000;
 /// Higher numbers would leave no room for new ones.
 const ID_OR_OFFSET_MAX: i64 = i64::MAX / 2;
 
@@ -68,6 +70,26 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
     }
 }
 
+/// Separates a node that has started from an old copy of its directory from its lost changes, which the store still has.
+///
+/// A new tier id gives the backups their own folder. New leader epochs tell new records from the lost ones in the pieces, and new
+/// producer ids keep them from passing for duplicates. The store's number of `backup_folders` differs for each start from the same copy.
+pub fn leave_lost_changes(context: &mut Context<'_>, backup_folders: usize) -> Decision<()> {
+    let (image, steps) = (context.image, i32::from(backup_folders as u16));
+    let lost_ids = RESTORED_PRODUCER_ID_STEP * i64::from(steps);
+    let mut records =
+        prepare(context, image.producer_ids.next_producer_id.saturating_add(lost_ids)).unwrap_or_default();
+    for topic in image.tiers.topics().filter_map(|(topic_id, _)| image.topics.by_id(topic_id)) {
+        for (number, old) in topic.partitions() {
+            let (leader_epoch, partition_epoch) =
+                (old.leader_epoch.saturating_add(LOST_ELECTIONS_MAX * steps), old.partition_epoch.saturating_add(1));
+            records.push(PartitionRecord { leader_epoch, partition_epoch, ..old.to_record(topic.id, number) }.into());
+        }
+    }
+    records.push(TierIdRecord { tier_id: context.random_uuid() }.into());
+    Decision { records, reply: () }
+}
+
 fn invalid<T>(message: &str) -> Result<T, Refusal> {
     Err(Refusal::new(ErrorCode::InvalidRequest, message))
 }
@@ -107,8 +129,7 @@ fn create(
     let mut records: Vec<MetadataRecord> = vec![TopicRecord { name: name.clone(), topic_id }.into()];
     records.extend(settings.into_iter().map(|(key, value)| config_record(name, key, value)));
     records.extend((0..).zip(&partitions).map(|(number, it)| it.to_record(topic_id, number).into()));
-    // An untiered topic needs the generation too. Otherwise it could later take a folder of the lost cluster.
-    records.push(TierTopicRecord { topic_id, generation: reply.generation, is_tiered }.into());
+    records.extend(is_tiered.then(|| TierTopicRecord { topic_id, generation: reply.generation, is_tiered }.into()));
     let pointers = (0..).zip(&request.partitions).filter(|_| is_tiered);
     records.extend(
         pointers.map(|(partition, it)| TierPointerRecord { topic_id, partition, pointer: it.pointer.clone() }.into()),

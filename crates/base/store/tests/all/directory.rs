@@ -14,6 +14,13 @@ fn directory() -> (tempfile::TempDir, PathBuf, Arc<dyn Store>) {
     (parent, root, store)
 }
 
+#[test]
+fn a_mistyped_url_never_becomes_a_folder_of_the_working_directory() {
+    for url in ["bucket/prefix", "s3:bucket", "file://mnt/tier"] {
+        assert!(matches!(store::open(url, &[]), Err(StoreError::Invalid(_))), "{url}");
+    }
+}
+
 #[tokio::test]
 async fn objects_are_replaced_read_listed_and_deleted_with_their_folders() {
     let (_parent, root, store) = directory();

@@ -40,6 +40,7 @@ struct OffsetWriter {
 }
 
 struct Stored {
+    folder: Folder,
     leader_epoch: i32,
     /// Of the offsets. Idle consumers commit the same offsets again, so the end of the log shows no change.
     hash: Uuid,
@@ -70,7 +71,10 @@ impl OffsetWriter {
         let (mut has_stored, compared_at) = (false, Instant::now());
         for number in self.groups.partitions_led() {
             let Some(led) = self.led(number).filter(|led| led.log.log_end_offset() > 0) else { continue };
-            let known = self.stored.get(&number).filter(|known| known.leader_epoch == led.leader_epoch);
+            let known = self
+                .stored
+                .get(&number)
+                .filter(|known| known.leader_epoch == led.leader_epoch && known.folder == *folder);
             if known.is_some_and(|known| compared_at < known.compared_at + interval) {
                 continue;
             }
@@ -83,7 +87,8 @@ impl OffsetWriter {
                 self.node.tier_store()?.put(&key, seal(&groups)).await?;
                 has_stored = true;
             }
-            self.stored.insert(number, Stored { leader_epoch: led.leader_epoch, hash, compared_at });
+            self.stored
+                .insert(number, Stored { folder: folder.clone(), leader_epoch: led.leader_epoch, hash, compared_at });
         }
         Ok(has_stored)
     }

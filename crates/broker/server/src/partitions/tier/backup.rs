@@ -6,7 +6,6 @@ use std::time::Duration;
 use ::tier::backup::{self, BackupName, Subject};
 use ::tier::{Folder, seal};
 use metadata::Image;
-use quorum::CommittedImage;
 use store::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -32,7 +31,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
         compared_at = if compares_all { Instant::now() } else { compared_at };
         if stored.as_ref().is_none_or(|old| backup::is_urgent(old, &seen.image) || (compares_all && *old != seen.image))
         {
-            stored = store_metadata(&node, &tier, &seen).await.ok().map(|()| seen.image.clone());
+            stored = store_metadata(&node, &tier).await.ok().map(|()| seen.image.clone());
         }
         sleep(PAUSE.min(interval)).await;
         // Another caretaker can replace or delete the backups.
@@ -41,7 +40,11 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
 }
 
 /// Does nothing without tiered topics. Reports its error.
-pub(super) async fn store_metadata(node: &Node, tier: &Tier, committed: &CommittedImage) -> Result<(), StoreError> {
+pub(super) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), StoreError> {
+    let Some(known) = folder(node, &node.published().image) else { return Ok(()) };
+    let checked = tier.checked_backups.get_or_try_init(|| leave_lost_changes(node, &known)).await;
+    checked.inspect_err(|error| tier.report(node, &known, &error.clone().into()))?;
+    let committed = node.published();
     let Some(folder) = folder(node, &committed.image) else { return Ok(()) };
     let name = BackupName { subject: Subject::Metadata, epoch: committed.epoch, offset: committed.offset };
     let encode = || backup::of_image(&committed.image, &node.config(), node.host.clock.now_ms()).map(|it| seal(&it));
@@ -51,6 +54,27 @@ pub(super) async fn store_metadata(node: &Node, tier: &Tier, committed: &Committ
     };
     stored.await.inspect_err(|error| tier.report(node, &folder, &error.clone().into()))?;
     delete_old(node, tier, &folder).await;
+    Ok(())
+}
+
+/// Each start of a single node has a new epoch, and nobody else writes its backups. So a later backup proves that its directory is old.
+async fn leave_lost_changes(node: &Node, folder: &Folder) -> Result<(), StoreError> {
+    if !node.quorum.is_only_voter() || node.published().image.cluster.brokers().count() > 1 {
+        return Ok(());
+    }
+    let _ = node.quorum.leadership().wait_for(|it| it.is_active).await;
+    let (store, epoch, offset) = (node.tier_store()?, node.quorum.leadership().get().epoch, node.quorum.image().offset);
+    let is_lost = |name: BackupName| name.subject == Subject::Metadata && (name.epoch >= epoch || name.offset > offset);
+    if store.list(folder.as_str()).await?.iter().filter_map(|file| BackupName::parse(&file.key)).any(is_lost) {
+        let folders = store.folders(&format!("{}/backup", node.cluster_id)).await?.len();
+        let changed = node.change(|context, _| controller::leave_lost_changes(context, folders)).await;
+        changed.map_err(|error| StoreError::Failed(error.to_string()))?;
+        tracing::warn!(
+            backup = folder.as_str(),
+            "this node's data is older than its backup in the store, so it begins a second backup. To get the newer topics and \
+             records back, keep the producers away, and run `yeoul storage restore` for an empty node"
+        );
+    }
     Ok(())
 }
 

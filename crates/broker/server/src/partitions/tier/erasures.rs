@@ -169,6 +169,6 @@ async fn finish(
         }
     }
     // The store can still complete a write that has timed out. A restore then needs the erasure.
-    backup::store_metadata(node, tier, seen).await?;
+    backup::store_metadata(node, tier).await?;
     node.tier_store()?.keeps_versions().await.map(Some)
 }

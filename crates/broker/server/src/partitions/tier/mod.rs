@@ -51,6 +51,8 @@ pub(crate) struct Tier {
     leaders: leader::Leaders,
     pieces: pieces::Turns,
     writes: erasures::Writes,
+    /// Set before the first backup of the metadata.
+    checked_backups: tokio::sync::OnceCell<()>,
     last_error: status::LastError,
 }
 
@@ -88,10 +90,12 @@ pub(crate) enum TierError {
     #[error("the last object of {key} has no usable producer state: {reason}. Replace its files with a copy")]
     NoProducers { key: String, reason: String },
     #[error(
-        "{key} in the store is damaged: {error}. Replace it with a copy, or skip its records with `yeoul delete-records`"
+        "{key} in the store is damaged: {error}. Replace it with a copy. `yeoul delete-records` skips it, but also deletes all older records"
     )]
     Damaged { key: String, error: FormatError },
-    #[error("the manifest lists no object with offset {0}. Skip the missing records with `yeoul delete-records`")]
+    #[error(
+        "the manifest lists no object with offset {0}. `yeoul delete-records` skips the gap, but also deletes all older records"
+    )]
     Unlisted(i64),
     #[error("the broker is stopping")]
     Stopping,

@@ -13,8 +13,8 @@ use storage::{AbortedTransaction, Export, ExportError, Offer};
 use store::StoreError;
 use tokio::time::{sleep, timeout};
 
-use super::TierError;
 use super::leader::{Leader, on_disk};
+use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
 use crate::partitions::scrub::offers::{self, Wanted};
 
@@ -110,7 +110,7 @@ impl Copier<'_> {
 
     /// Compares the folder with the pointer. Returns true if it has deleted all garbage. Otherwise it may have committed another pointer.
     pub(super) async fn sweep(&mut self) -> Result<bool, TierError> {
-        let Leader { node, tier, folder, .. } = self.leader;
+        let Leader { node, folder, .. } = self.leader;
         let local_start = self.leader.partition().map(|partition| partition.log.log_start_offset());
         let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
         let listed = node.tier_store()?.list(folder.as_str()).await?;
@@ -122,14 +122,11 @@ impl Copier<'_> {
         if is_contradicted {
             return Err(TierError::OtherStore(folder.key(&pointer.manifest)));
         }
-        let manifest = tier.manifest(node, folder, &pointer.manifest).await?;
+        let manifest = self.manifest(&pointer).await?;
         self.undeleted = None;
         self.delete(listing.garbage(&manifest)).await;
         if listing.has_leftovers() {
-            return self
-                .commit(&pointer, self.next_name(&pointer), TierManifest::clone(&manifest))
-                .await
-                .map(|()| false);
+            return self.commit(&pointer, self.next_name(&pointer), manifest).await.map(|()| false);
         }
         self.schedule.note_sweep(node.config().tier.task_interval_ms.cast_signed(), node.host.clock.uptime_ms());
         Ok(self.undeleted.is_none())
@@ -278,18 +275,15 @@ impl Copier<'_> {
         let index =
             TierIndex { chunks, aborted: aborted.into_iter().map(abort).collect(), producers: exported.producers };
         store.put(&folder.index_key(&object), seal(&index)).await?;
-        Ok((
-            object,
-            exported.epochs.iter().map(|it| TierEpoch { epoch: it.epoch, start_offset: it.start_offset }).collect(),
-        ))
+        Ok((object, tier_epochs(&exported.epochs)))
     }
 
     /// Applies `remote.log.manager.copy.max.bytes.per.second` to all uploads together.
-    pub(super) async fn throttle(&self, bytes: usize) {
+    async fn throttle(&self, bytes: usize) {
         let Leader { node, tier, .. } = self.leader;
         loop {
             let rate = node.config().tier.copy_bytes_per_second_max;
-            let pause = tier.leaders.throttle(node.host.clock.monotonic(), bytes, rate);
+            let pause = tier.leaders.quota.charge(node.host.clock.monotonic(), bytes, rate);
             // A new quota must not wait for the debt of a very low one.
             let mut published = node.published.clone();
             let changed = published.wait_for(|_| node.config().tier.copy_bytes_per_second_max != rate);
@@ -308,7 +302,11 @@ impl Copier<'_> {
                 found => _ = found?,
             }
         }
-        Ok(TierManifest::clone(&*tier.manifest(node, folder, &pointer.manifest).await?))
+        match tier.manifest(node, folder, &pointer.manifest).await {
+            // The operator has skipped all its records, as the error advises.
+            Err(TierError::Damaged { .. }) if pointer.start == pointer.end => Ok(TierManifest::default()),
+            loaded => Ok(TierManifest::clone(&*loaded?)),
+        }
     }
 
     pub(super) fn next_name(&self, pointer: &TierPointer) -> ManifestName {

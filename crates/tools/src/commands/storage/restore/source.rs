@@ -43,7 +43,8 @@ impl Source {
         own_id: Option<Uuid>,
     ) -> Result<Source, Failure> {
         let mut found = Vec::new();
-        for cluster_id in store.folders("").await? {
+        // Only root can read this folder of a mounted disk.
+        for cluster_id in store.folders("").await?.into_iter().filter(|name| name != "lost+found") {
             let mut ids = store.folders(&format!("{cluster_id}/backup")).await?;
             ids.retain(|id| args.backup.as_ref().is_none_or(|wanted| [id, &cluster_id].contains(&wanted)));
             for id in ids.iter().filter_map(|id| id.parse().ok()).filter(|id| Some(*id) != own_id) {
