@@ -11,7 +11,7 @@ from tests.harness.broker import default_kind
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
-from tests.storage.tiering import backups, deletions, downloads, operation, readers, recovery, replicas, reports, starts, stores, total_loss, uploads
+from tests.storage.tiering import backups, deletions, downloads, lost_offsets, operation, readers, recovery, replicas, reports, starts, stores, total_loss, uploads
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -47,6 +47,9 @@ LONG_LAYOUTS = {
     "recovery, damage": Layout([recovery.damage], SINGLE, properties=SHORT_INTERVALS | total_loss.AUTHORIZER),
     "recovery, second loss": Layout([recovery.second_loss], [BROKER, CONTROLLER]),
     "recovery, old directory": Layout([recovery.old_directory], SINGLE),
+    "recovery, old directories": Layout([recovery.old_directory], THREE),
+    "lost offsets, early records": Layout([lost_offsets.early_records], SINGLE),
+    "lost offsets, lake": Layout([lost_offsets.table_ahead], SINGLE),
     "recovery, default store": Layout([recovery.default_store], SINGLE),
     "recovery, way back": Layout([recovery.way_back], [BROKER, BROKER, CONTROLLER]),
     "downloads": Layout([downloads.damage, downloads.removed, downloads.lag, downloads.crowd], SINGLE),

@@ -1,11 +1,16 @@
 """A replica starts from the tier in the middle of a transaction, or cannot see the store."""
 
+import time
+
 from tests.harness.checks import same
+from tests.harness.clusters import SECONDS_MAX
 from tests.harness.isolation import check_none_hangs
 from tests.replication.cluster.topics import LATEST, expect
 from tests.replication.cluster.transactions import RawProducer
 from tests.storage.tiering.replicas import ALONE, UNCLEAN, lead
-from tests.storage.tiering.tiers import EARLIEST_LOCAL, LATEST_TIERED, History
+from tests.storage.tiering.tiers import EARLIEST_LOCAL, LATEST_TIERED, TIERED, History
+
+RESTARTED = "the replica continues at the end of the tier"
 
 
 def lose_marker(cluster, committed, has_record):
@@ -46,7 +51,8 @@ def running_transaction(cluster):
     cluster.start().wait_until_in_sync()
     lead(topic, 2).add(5)
     cluster.until(lambda: topic.offset(LATEST_TIERED) == 10, "a leader that does not know the transaction extends the tier")
-    expect(producer.produce("aborted", sequence=1))
+    # Later versions refuse this sequence number from an unknown producer.
+    expect(producer.produce("aborted", sequence=1, version=11))
     lead(topic, 1).add(1)
     producer.end(False)
     topic.add(1).wait_until_only_in_tier().check_records(6)
@@ -87,4 +93,38 @@ def idle_witness(cluster):
     lead(topic.check_records(), 1).check_records()
 
 
-LONG_SCENARIOS = [other_store, lost_markers, running_transaction]
+def follower_ahead(cluster):
+    """a follower that starts above the leader when tiering begins keeps its log, and leads"""
+    node = cluster[1]
+    node.stop()
+    right, node.extra = node.extra, node.extra | {"log.initial.task.delay.ms": 3_600_000}
+    topic = History(cluster.start(), "uneven", [1, 2], {"remote.storage.enable": "false", "local.retention.ms": -2}).add(200, 1000)
+    topic.configure({"retention.bytes": 50_000})
+    cluster.until(lambda: min(topic.segments(cluster[2]), default=0) > 80, "only the follower deletes segments")
+    topic.configure({"retention.bytes": -1, "remote.storage.enable": "true"})
+    cluster.until(lambda: topic.offset(LATEST_TIERED) > 130, "the tier passes the follower's start")
+    topic.configure({"local.retention.ms": 1})
+    node.stop()
+    node.extra = right
+    cluster.start().wait_until_in_sync()
+    lead(topic.wait_until_only_in_tier().keep_local().add(5), 1).check_records()
+    same([line for it in cluster.brokers for line in it.log.read_text().splitlines() if RESTARTED in line and topic.name in line], [])
+
+
+def many_replicas(cluster):
+    """a new disk starts 150 replicas from the tier"""
+    count, node, producer = 150, cluster[2], cluster.producer()
+    cluster.create_topic("many", [[1, 2]] * count, TIERED | ALONE)
+    for partition in range(count):
+        producer.produce("many", b"old", partition=partition)
+    same(producer.flush(SECONDS_MAX), 0)
+    cluster.until(lambda: [int(it.stem) for it in cluster[1].data.glob("many-*/*.log")] == [1] * count, "the records are only in the tier", 200)
+    node.stop()
+    node.replace_disk()
+    began = time.monotonic()
+    cluster.start().wait_until_in_sync()
+    same(sum(RESTARTED in line and "many-" in line for line in node.log.read_text().splitlines()), count)
+    return f"in sync after {time.monotonic() - began:.1f} s"
+
+
+LONG_SCENARIOS = [follower_ahead, other_store, lost_markers, running_transaction]

@@ -113,7 +113,7 @@ pub use log::{
     ReadRequest, Repair, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ColdReads, DestageMode, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock,
+    ColdReads, DestageMode, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, Restart, lock,
     overhead_bytes, recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};

@@ -35,7 +35,7 @@ use crate::node::{Node, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
 use crate::partitions::tier::start::{Starts, TieredLog};
-use crate::partitions::tier::start_loads::{self, Answer};
+use crate::partitions::tier::start_loads;
 use crate::partitions::{Partition, Partitions, ServedPartitions, Tiered, in_sync_min};
 use crate::security::quotas::Quotas;
 
@@ -48,8 +48,8 @@ pub(crate) enum Update {
     Metadata(Arc<CommittedImage>, Option<Delta>),
     /// A log directory went offline.
     Offline(Arc<LogDir>),
-    /// A tiered partition needs another check.
-    Tier(Answer),
+    /// Tiered partitions need another check.
+    Tier,
 }
 
 /// The queue between the quorum and the publisher.
@@ -81,7 +81,7 @@ impl Queue {
     /// Passes the answers of the store to the publisher.
     pub(crate) fn watch_tier(self: &Arc<Self>, node: &Arc<Node>, partitions: &Partitions) {
         let queue = Arc::clone(self);
-        start_loads::start(node, partitions, Box::new(move |answer| queue.send(Update::Tier(answer))));
+        start_loads::start(node, partitions, Box::new(move || queue.send(Update::Tier)));
     }
 
     /// Closes the queue. The publisher ends after the queued events.
@@ -142,7 +142,7 @@ impl Publisher {
             match update {
                 None => self.retry(),
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
-                Some(Update::Tier(answer)) => self.apply_answer(answer),
+                Some(Update::Tier) => self.starts.receive().into_iter().for_each(|id| self.check_again(id, Ok(()))),
                 Some(Update::Metadata(image, delta)) => {
                     stored_epoch::update(&self.directories, self.incarnation, &image.image);
                     if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
@@ -171,6 +171,7 @@ impl Publisher {
                     self.published.send_replace(image);
                 }
             }
+            self.finish_starts();
         }
     }
 
@@ -205,13 +206,20 @@ impl Publisher {
         }
     }
 
-    fn apply_answer(&mut self, Answer { id: (topic_id, number), loaded, checked }: Answer) {
+    fn finish_starts(&mut self) {
+        while let Some(results) = self.starts.restart_logs() {
+            results.into_iter().for_each(|(id, result)| self.check_again(id, result));
+        }
+        self.starts.answers.clear();
+    }
+
+    fn check_again(&mut self, (topic_id, number): (Uuid, i32), last_step: Result<(), AppendError>) {
         let committed = self.published.get();
         let Some(topic) = committed.image.topics.by_id(topic_id) else { return };
-        self.starts.receive((topic_id, number), loaded);
-        self.apply_partitions(&committed, topic, &BTreeSet::from([number]), false);
-        self.starts.loaded = None;
-        drop(checked);
+        match last_step {
+            Ok(()) => self.apply_partitions(&committed, topic, &BTreeSet::from([number]), false),
+            Err(error) => self.note_unusable(topic, number, false, &error),
+        }
     }
 
     /// Stops serving all partitions in a log directory.
@@ -427,6 +435,8 @@ impl Publisher {
 
     fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
         match self.apply_replica(assigned) {
+            // A restart that keeps failing logs its reason only once.
+            Ok(()) if self.starts.will_restart((topic.id, number)) => {}
             Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
             Err(error) => self.note_unusable(topic, number, is_new, &error),
         }

@@ -49,14 +49,17 @@ impl Log {
     pub(crate) fn plan_retention(&self, now_ms: i64) -> Result<Option<RetentionPlan>, StorageError> {
         let Snapshot { segments, unwritten, bounds } = self.retention_snapshot(now_ms);
         let extents = extents(&segments, &unwritten);
-        let largest = |number: usize| match unwritten.max_timestamp {
-            Some(unwritten) if number + 1 == segments.len() => {
-                Ok::<i64, StorageError>(unwritten.max(segments[number].largest_timestamp()?))
-            }
-            _ => Ok(segments[number].largest_timestamp()?),
-        };
         let config = self.config.load();
-        let expired = expired(&extents, &config.local_retention.unwrap_or(config.retention), &bounds, now_ms, largest)?;
+        let rules = config.local_retention.unwrap_or(config.retention);
+        let largest = |number: usize| {
+            let unwritten = unwritten.max_timestamp.filter(|_| number + 1 == segments.len());
+            match segments[number].largest_timestamp()?.max(unwritten.unwrap_or(i64::MIN)) {
+                // The tier keeps these records longer, so a producer's wrong clock need not fill the disk (KAFKA-20609).
+                largest if largest > now_ms && rules.ms != config.retention.ms => segments[number].modified_ms(),
+                largest => Ok(largest),
+            }
+        };
+        let expired = expired(&extents, &rules, &bounds, now_ms, largest)?;
         if expired.is_next_in_future {
             let segment = segments.get(expired.count()).map(|segment| segment.base_offset());
             tracing::warn!(log = %self.id, segment, "a timestamp in the future keeps this segment from expiring");

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::Log;
 use super::producer_files::{PendingSnapshot, snapshot_path};
-use crate::files::producer_snapshot::{self, ProducerEntry};
+use crate::files::producer_snapshot;
 use crate::files::{load_whole, names, store_whole};
 use crate::producers::Producers;
 use crate::{AppendError, StorageError};
@@ -43,26 +43,11 @@ impl Log {
         self.epochs.read().epoch_at(offset)
     }
 
-    /// Like [`restart_at`](Log::restart_at), with the producers that the tier has at `offset`. A crash leaves either the new log with
-    /// these producers, or the old log, or an empty log at offset 0.
-    ///
-    /// # Errors
-    /// Those of [`restart_at`](Log::restart_at).
-    pub fn restart_with(
-        self: &Arc<Self>,
-        offset: i64,
-        leader_epoch: i32,
-        producers: &[ProducerEntry],
-    ) -> Result<(), AppendError> {
-        self.store_seed(offset, &Producers::from_snapshot(producers, 0, i64::MAX))?;
-        self.restart_at(offset, leader_epoch)
-    }
-
     fn seed_path(&self, offset: i64) -> PathBuf {
         self.dir().join(names::of_offset(offset, names::PRODUCER_SEED))
     }
 
-    fn store_seed(&self, offset: i64, producers: &Producers) -> Result<(), StorageError> {
+    pub(crate) fn store_seed(&self, offset: i64, producers: &Producers) -> Result<(), StorageError> {
         // The journal would restore the directory of a new log, but not the seed in it.
         self.flush_new_names(&mut self.destage.lock())?;
         let bytes = PendingSnapshot::at_roll(offset, producers).encode(&self.partition_dir);

@@ -59,6 +59,7 @@ pub(crate) use rebuilds::Rebuild;
 pub use report::RecoveryReport;
 pub(crate) use space_limits::SpaceLimits;
 pub use space_limits::overhead_bytes;
+pub use truncate::Restart;
 pub use usage::LogDirUsage;
 
 use crate::files::{names, partition_metadata};

@@ -6,9 +6,39 @@ use super::LogDir;
 use super::context::Context;
 use super::parallel::in_parallel;
 use crate::log::{Log, Truncation};
-use crate::{AppendError, StorageError};
+use crate::producers::Producers;
+use crate::{AppendError, ProducerEntry, StorageError};
+
+/// The start of a log from the tier.
+pub struct Restart {
+    /// It loses all its records.
+    pub log: Arc<Log>,
+    /// The tier's end.
+    pub offset: i64,
+    /// The epoch in which the log follows.
+    pub leader_epoch: i32,
+    /// The producers that the tier has at its end.
+    pub producers: Vec<ProducerEntry>,
+}
 
 impl LogDir {
+    /// Like [`Log::restart_at`], with producers. The logs share their flushes. A crash leaves of each either the new log with its
+    /// producers, or the old log, or an empty log at offset 0.
+    ///
+    /// Returns a result for each log, with the errors of [`Log::restart_at`].
+    pub fn restart_logs(&self, restarts: &[Restart]) -> Vec<Result<(), AppendError>> {
+        // One bad log must not keep the others from starting.
+        let are_done = restarts.len() > 1 && self.restart_together(restarts).is_ok();
+        restarts.chunks(1).map(|alone| if are_done { Ok(()) } else { self.restart_together(alone) }).collect()
+    }
+
+    fn restart_together(&self, restarts: &[Restart]) -> Result<(), AppendError> {
+        let seed = |it: &Restart| it.log.store_seed(it.offset, &Producers::from_snapshot(&it.producers, 0, i64::MAX));
+        in_parallel(restarts, || seed)?;
+        let begun = restarts.iter().map(|it| it.log.begin_restart(it.offset, it.leader_epoch));
+        Ok(self.context.finish_truncations(begun.collect::<Result<_, _>>()?)?)
+    }
+
     /// Truncates the logs of followers, like [`Log::truncate`]. Each has its own new end offset and the leader epoch of the truncation. A change
     /// of leaders can truncate thousands of logs, so they share one write of the journal and one checkpoint file. Skips logs that are not
     /// followers in this leader epoch, and negative offsets.

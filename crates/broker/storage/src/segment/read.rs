@@ -341,8 +341,12 @@ impl Segment {
             Err(error) if !matches!(error, SegmentError::Corrupt { .. }) => Err(error),
             // An erasure of all records writes a new file, which must not delay retention.
             Ok(None) if let Ok(Some(timestamp @ 0..)) = self.first_timestamp() => Ok(timestamp),
-            _ => self.log_file()?.modified_ms().map_err(|source| self.io_error(names::LOG, source)),
+            _ => self.modified_ms(),
         }
+    }
+
+    pub(crate) fn modified_ms(&self) -> Result<i64, SegmentError> {
+        self.log_file()?.modified_ms().map_err(|source| self.io_error(names::LOG, source))
     }
 
     /// Returns the largest timestamp of the first batch, if there is one. The result is cached.

@@ -8,7 +8,7 @@ use host::Disk;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker};
-use storage::{AppendError, AppendInfo, Log, LogConfig, LogDir, Origin, ProducerEntry, RetentionRules};
+use storage::{AppendError, AppendInfo, Log, LogConfig, LogDir, Origin, ProducerEntry, Restart, RetentionRules};
 
 use crate::support::*;
 
@@ -124,6 +124,29 @@ fn a_hole_in_tiered_records_only_raises_the_local_start() {
     assert_eq!((log.log_start_offset(), log.holes().first()), (4, Some(&(6..7))));
 }
 
+fn restart(log: &Arc<Log>, producers: &[ProducerEntry]) -> Result<Restart, AppendError> {
+    let leader_epoch = info().leader_epoch;
+    log.become_follower(leader_epoch)?;
+    Ok(Restart { log: Arc::clone(log), offset: 100, leader_epoch, producers: producers.to_vec() })
+}
+
+#[sim::test]
+fn logs_share_the_writes_of_their_restarts_but_not_their_errors() {
+    let run = |bad: Option<usize>| {
+        let disk = SimDisk::new();
+        let (dir, _) = open(&disk, 1).unwrap();
+        let logs = [0, 1, 2, 3].map(|number| dir.lead_log(&id("t", number), tiered()).unwrap());
+        let mut restarts = logs.each_ref().map(|log| restart(log, &[]).unwrap());
+        bad.into_iter().for_each(|bad| restarts[bad].offset = i64::MAX);
+        for (number, result) in dir.restart_logs(&restarts).iter().enumerate() {
+            let expected = if bad == Some(number) { (false, 0) } else { (true, 100) };
+            assert_eq!((result.is_ok(), logs[number].log_end_offset()), expected);
+        }
+        disk.changes()
+    };
+    assert!(run(None) < run(Some(2)));
+}
+
 /// Starts at offset 100, and continues. Notes the end of what is durable.
 fn start_from_tier(
     dir: &LogDir,
@@ -132,8 +155,8 @@ fn start_from_tier(
     end: &mut i64,
 ) -> Result<(), AppendError> {
     let leader_epoch = info().leader_epoch;
-    log.become_follower(leader_epoch)?;
-    log.restart_with(100, leader_epoch, producers)?;
+    let other = dir.create_log(&id("t", 1), tiered())?;
+    dir.restart_logs(&[restart(log, producers)?, restart(&other, &[])?]).into_iter().collect::<Result<(), _>>()?;
     *end = 100;
     log.become_leader(leader_epoch)?;
     for number in 0..3 {

@@ -1,8 +1,10 @@
 //! Starts a log from the tier: for a new replica, a replaced disk, an unclean leader and a restored topic.
 //!
 //! The publisher [checks](Starts::check) a log at each change of its role or its pointer. It never waits for the store: it leaves a
-//! request for [`start_loads`](super::start_loads), and repeats the check with the answer.
+//! request for [`start_loads`](super::start_loads), and repeats the check with the answer. The logs that must start again do so
+//! [together](Starts::restart_logs), before the publisher takes its next event.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,9 +12,9 @@ use ::tier::Folder;
 use ::tier::start::{Standing, first_difference, needs_marker};
 use protocol::messages::{TierEpoch, TierPointer};
 use protocol::records::end_txn_marker;
-use storage::{AppendError, AppendInfo, Log, Origin, ProducerEntry, StorageError};
+use storage::{AppendError, AppendInfo, Log, LogDir, Origin, ProducerEntry, Restart, StorageError};
 
-use super::start_loads::{Loaded, TierEnd, Transaction, Wanted};
+use super::start_loads::{Answer, Loaded, TierEnd, Transaction, Wanted};
 use super::{Tier, tier_epochs};
 use crate::log_dirs::directories::OpenDirectory;
 use crate::partitions::Tiered;
@@ -23,8 +25,10 @@ pub(crate) struct Starts {
     tier: Arc<Tier>,
     /// The folders in which this process has seen a committed manifest.
     seen: BTreeMap<PartitionId, Folder>,
-    /// An answer, while the publisher applies its partition.
-    pub(crate) loaded: Option<Loaded>,
+    /// The answers, while the publisher applies their partitions.
+    pub(crate) answers: Vec<Answer>,
+    /// These logs have no role.
+    restarts: RefCell<BTreeMap<PartitionId, (OpenDirectory, Restart)>>,
 }
 
 /// A replica of a partition with a pointer.
@@ -39,19 +43,42 @@ pub(crate) struct TieredLog<'a> {
 
 impl Starts {
     pub(crate) fn new(tier: &Arc<Tier>) -> Starts {
-        Starts { tier: Arc::clone(tier), seen: BTreeMap::new(), loaded: None }
+        Starts { tier: Arc::clone(tier), seen: BTreeMap::new(), answers: Vec::new(), restarts: RefCell::default() }
     }
 
-    pub(crate) fn receive(&mut self, id: PartitionId, loaded: Option<Loaded>) {
-        self.seen.extend(loaded.iter().filter(|it| it.end.is_none()).map(|it| (id, it.tiered.folder.clone())));
-        self.loaded = loaded;
+    /// Takes the answers of the store, and returns their partitions.
+    pub(crate) fn receive(&mut self) -> Vec<PartitionId> {
+        self.answers = std::mem::take(&mut *self.tier.loads.answers.lock());
+        for Answer { id, loaded, .. } in &self.answers {
+            self.seen.extend(loaded.iter().filter(|it| it.end.is_none()).map(|it| (*id, it.tiered.folder.clone())));
+        }
+        self.answers.iter().map(|answer| answer.id).collect()
+    }
+
+    pub(crate) fn will_restart(&self, id: PartitionId) -> bool {
+        self.restarts.borrow().contains_key(&id)
+    }
+
+    /// Restarts the waiting logs of one log directory, if there are any. They then need another check. Blocks on disk I/O.
+    pub(crate) fn restart_logs(&mut self) -> Option<Vec<(PartitionId, Result<(), AppendError>)>> {
+        let waiting = self.restarts.get_mut();
+        let directory = waiting.values().next()?.0.clone();
+        let (inside, others) = std::mem::take(waiting).into_iter().partition(|(_, (it, _))| it.id == directory.id);
+        *waiting = others;
+        let (ids, restarts): (Vec<_>, Vec<_>) = inside.into_iter().map(|(id, (_, restart))| (id, restart)).unzip();
+        let _truncating = directory.truncating.lock();
+        let results = directory.dir.restart_logs(&restarts);
+        for (Restart { log, offset, .. }, _) in restarts.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+            tracing::info!(partition = %log.id(), offset, "the replica continues at the end of the tier");
+        }
+        Some(ids.into_iter().zip(results).collect())
     }
 
     pub(crate) fn forget(&mut self, id: PartitionId) {
         self.seen.remove(&id);
     }
 
-    /// Starts the log from the tier if that is necessary and possible. Calls `end_role` before it changes the log. Returns `None` if the
+    /// Plans a start from the tier if that is necessary and possible. Calls `end_role` before it changes the log. Returns `None` if the
     /// log must wait without a role, or else the offset below which local retention may delete. Blocks on disk I/O.
     pub(crate) fn check(
         &self,
@@ -60,18 +87,24 @@ impl Starts {
         end_role: impl Fn(),
     ) -> Result<Option<i64>, AppendError> {
         let TieredLog { id, tiered, known, node_id, log, directory } = *replica;
+        if self.will_restart(id) {
+            return Ok(None);
+        }
         complete_truncation(log, directory, known.leader_epoch)?;
         let stop = || {
             end_role();
             log.become_follower(known.leader_epoch)
         };
         let empty = TierEnd::default();
-        let end = if tiered.has_records() { self.loaded_end(tiered) } else { Some((&tiered.pointer, &empty)) };
+        let end = if tiered.has_records() { self.loaded_end(id, tiered) } else { Some((&tiered.pointer, &empty)) };
         if let Some((pointer, end)) = end
             && replica.standing(pointer)? != Standing::Continues
         {
             stop()?;
-            replica.restart(pointer, end)?;
+            if let Some(restart) = replica.prepare_restart(pointer, end)? {
+                self.restarts.borrow_mut().insert(id, (directory.clone(), restart));
+                return Ok(None);
+            }
         }
         let standing = replica.standing(&tiered.pointer)?;
         let open = if standing == Standing::Continues { replica.open_transactions() } else { Vec::new() };
@@ -88,8 +121,9 @@ impl Starts {
     }
 
     /// An older end also brings a log forward. The publisher must know a newer pointer before a log starts there.
-    fn loaded_end(&self, current: &Tiered) -> Option<(&TierPointer, &TierEnd)> {
-        let Loaded { tiered: Tiered { folder, pointer }, end } = self.loaded.as_ref()?;
+    fn loaded_end(&self, id: PartitionId, current: &Tiered) -> Option<(&TierPointer, &TierEnd)> {
+        let mut loaded = self.answers.iter().filter(|it| it.id == id).flat_map(|it| &it.loaded);
+        let Loaded { tiered: Tiered { folder, pointer }, end } = loaded.find(|it| it.end.is_some())?;
         (*folder == current.folder && pointer.end <= current.pointer.end).then_some((pointer, end.as_ref()?))
     }
 
@@ -113,19 +147,17 @@ impl TieredLog<'_> {
         Standing::of(pointer, log.log_start_offset()..log.log_end_offset(), |offset| log.listed_epoch(offset), batch)
     }
 
-    /// Discards a log whose role has ended.
-    fn restart(&self, pointer: &TierPointer, end: &TierEnd) -> Result<(), AppendError> {
+    /// The role of the log has ended.
+    fn prepare_restart(&self, pointer: &TierPointer, end: &TierEnd) -> Result<Option<Restart>, AppendError> {
         let _truncating = self.directory.truncating.lock();
         // A follower can have caught up in the last moment, and have joined the in-sync replicas.
         let standing = self.standing(pointer)?;
         if standing == Standing::Continues {
-            return Ok(());
+            return Ok(None);
         }
         self.save_other_records(standing, pointer, &end.epochs)?;
-        let (partition, from) = (self.log.id(), self.log.log_end_offset());
-        self.log.restart_with(pointer.end, self.known.leader_epoch, &end.producers)?;
-        tracing::info!(%partition, from, to = pointer.end, "the replica continues at the end of the tier");
-        Ok(())
+        let (log, leader_epoch) = (Arc::clone(self.log), self.known.leader_epoch);
+        Ok(Some(Restart { log, offset: pointer.end, leader_epoch, producers: end.producers.clone() }))
     }
 
     /// Saves the records that the tier does not have, if they may have been committed.
@@ -138,19 +170,12 @@ impl TieredLog<'_> {
         let (log, start) = (self.log, self.log.log_start_offset());
         let own = tier_epochs(&log.epochs());
         let offset = match standing {
+            // A node that starts from an old directory repeats the lost leader epochs, so equal ones prove nothing.
+            _ if self.known.replicas.len() == 1 => Some(start),
             Standing::Contradicts => first_difference(epochs, &own, start..pointer.end).or(Some(start)),
             _ => first_difference(epochs, &own, start..log.high_watermark()),
         };
-        if let Some(offset) = offset
-            && let Some(dir) = self.directory.dir.save_before_truncation(log, offset)?
-        {
-            tracing::error!(
-                partition = %log.id(), offset, dir = %dir.display(),
-                "the replica discards records, because another leader has tiered other records at their offsets. This directory keeps \
-                 them for 7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
-            );
-        }
-        Ok(())
+        offset.map_or(Ok(()), |offset| save_replaced(&self.directory.dir, log, offset))
     }
 
     /// Returns the transactions of a leader that began in the tier. They have ended, but this log lacks their markers.
@@ -182,6 +207,18 @@ impl TieredLog<'_> {
         tracing::info!(partition = %self.log.id(), transactions = open.len(), "restored the markers of tiered transactions");
         Ok(true)
     }
+}
+
+/// Saves and reports the records from an offset on, before the tier takes their place. Blocks on disk I/O.
+pub(super) fn save_replaced(dir: &LogDir, log: &Log, offset: i64) -> Result<(), StorageError> {
+    if let Some(dir) = dir.save_before_truncation(log, offset)? {
+        tracing::error!(
+            partition = %log.id(), offset, dir = %dir.display(),
+            "the tier replaces records of this replica, and can have other records at their offsets. This directory keeps them for \
+             7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
+        );
+    }
+    Ok(())
 }
 
 fn transaction_of(producer: &ProducerEntry) -> Transaction {

@@ -8,6 +8,7 @@ use ::tier::objects_from;
 use ::tier::start::was_aborted;
 use futures::StreamExt;
 use futures::future::join3;
+use host::threads::Mutex;
 use protocol::messages::TierEpoch;
 use storage::ProducerEntry;
 use storage::files::producer_snapshot;
@@ -19,8 +20,8 @@ use crate::node::inbox::Inbox;
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partitions, Tiered};
 
-/// The number of concurrent requests of each kind. It also limits the answers that wait for the publisher before new metadata.
-const LOADS_MAX: usize = 8;
+/// The number of concurrent requests of each kind. It also limits the logs that start together, while new metadata waits.
+const LOADS_MAX: usize = 32;
 const RETRY: Duration = Duration::from_secs(1);
 
 /// A producer id and the first offset of its transaction.
@@ -31,6 +32,8 @@ pub(super) type Transaction = (i64, i64);
 pub(super) struct Loads {
     pub(super) ends: Inbox<PartitionId, Wanted>,
     pub(super) manifests: Inbox<PartitionId, Wanted>,
+    /// The publisher takes all of them at once.
+    pub(super) answers: Mutex<Vec<Answer>>,
 }
 
 pub(super) enum Wanted {
@@ -61,21 +64,21 @@ pub(crate) struct Answer {
     pub(crate) id: PartitionId,
     pub(crate) loaded: Option<Loaded>,
     /// The publisher drops this after the check.
-    pub(crate) checked: oneshot::Sender<()>,
+    _checked: oneshot::Sender<()>,
 }
 
 struct Loader {
     node: Arc<Node>,
     tier: Arc<Tier>,
-    publish: Box<dyn Fn(Answer) + Send + Sync>,
+    wake: Box<dyn Fn() + Send + Sync>,
 }
 
 /// Answers the publisher's requests until the broker stops.
-pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, publish: Box<dyn Fn(Answer) + Send + Sync>) {
-    let loader = Loader { node: Arc::clone(node), tier: Arc::clone(&partitions.tier), publish };
+pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, wake: Box<dyn Fn() + Send + Sync>) {
+    let loader = Loader { node: Arc::clone(node), tier: Arc::clone(&partitions.tier), wake };
     let replicas = Arc::clone(&partitions.replicas);
     node.spawn_until_stop(async move {
-        let Loads { ends, manifests } = &loader.tier.loads;
+        let Loads { ends, manifests, .. } = &loader.tier.loads;
         join3(loader.serve(ends), loader.serve(manifests), loader.repeat_checks(replicas.below_tier())).await;
     });
 }
@@ -92,15 +95,20 @@ impl Loader {
     async fn repeat_checks(&self, inbox: &Inbox<PartitionId, ()>) {
         loop {
             inbox.filled().await;
-            for id in inbox.take().into_keys() {
-                self.answer(id, None).await;
-            }
+            futures::stream::iter(inbox.take()).for_each_concurrent(LOADS_MAX, |(id, ())| self.answer(id, None)).await;
         }
     }
 
     async fn answer(&self, id: PartitionId, loaded: Option<Loaded>) {
         let (checked, has_ended) = oneshot::channel();
-        (self.publish)(Answer { id, loaded, checked });
+        {
+            let mut answers = self.tier.loads.answers.lock();
+            answers.push(Answer { id, loaded, _checked: checked });
+            // With further calls, later answers would overtake the metadata in the publisher's queue.
+            if answers.len() == 1 {
+                (self.wake)();
+            }
+        }
         let _ = has_ended.await;
     }
 
