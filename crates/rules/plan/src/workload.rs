@@ -14,7 +14,7 @@ const UPLOADS_PER_BYTE: f64 = 2.0;
 /// The size of a piece, and of a part of a segment's upload.
 const PUT_MIB: f64 = 8.0;
 /// The default of `yeoul.tier.backup.interval.ms`.
-const PIECE_SECONDS: f64 = 60.0;
+const PIECE_SECONDS: f64 = 50.0;
 /// From `docs/large-clusters.md`.
 const REPLICA_BYTES: f64 = 4000.0;
 /// Consumers that are at most this far behind read from memory.

@@ -145,13 +145,13 @@ fn the_totals_of_three_rates_are_stable() {
 }
 
 #[test]
-fn a_tier_costs_two_uploads_of_each_byte_and_22_cents_for_each_partition() {
+fn a_tier_costs_two_uploads_of_each_byte_and_26_cents_for_each_partition() {
     let (prices, untiered) = (Prices::built_in(), three_days(10.0));
     let tiered = Workload { local_retention_hours: Some(6.0), ..untiered };
     assert_near(tiered.demand().network_out - untiered.demand().network_out, 2.0 * 10.0 * tiered.peak, 0.001);
     assert!(tiered.demand().cpus > untiered.demand().cpus);
     let storage = |partitions| offer(Choice::Cloud, Workload { partitions, ..tiered }, &prices).subtotal(Part::Storage);
-    assert_near(storage(101).unwrap() - storage(100).unwrap(), 0.219, 0.001);
+    assert_near(storage(101).unwrap() - storage(100).unwrap(), 0.2628, 0.001);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! The name of a backup has its position in the log that it copies. So the late write of a former writer is never the newest.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 
 use config::{BrokerConfig, Scope, TopicConfig};
@@ -12,6 +12,8 @@ use protocol::{EncodeError, Uuid, metadata_record};
 
 /// The backups that stay for each subject. A running restore can have listed the older one.
 const KEPT: usize = 2;
+/// The name of a user or of a setting alone can fill a string of the protocol.
+const OMITTED_BYTES_MAX: usize = 1000;
 
 /// What a backup contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -59,25 +61,14 @@ pub fn prefix(cluster_id: &str, tier_id: Uuid) -> String {
     format!("{cluster_id}/backup/{tier_id}")
 }
 
-/// Returns the newest backup of each subject.
-pub fn newest(names: impl IntoIterator<Item = BackupName>) -> Vec<BackupName> {
-    by_subject(names).into_values().map(|names| names[0]).collect()
-}
-
 /// Returns the keys of a listing that newer backups replace, including unfinished files. Any broker may delete them.
 pub fn garbage(mut keys: Vec<String>) -> Vec<String> {
-    let complete = by_subject(keys.iter().filter_map(|key| BackupName::parse(key)));
-    let is_old = |name: BackupName| complete.get(&name.subject).and_then(|all| all.get(KEPT - 1)) > Some(&name);
+    let complete = BTreeSet::from_iter(keys.iter().filter_map(|key| BackupName::parse(key)));
+    let is_old = |name: BackupName| {
+        complete.range(name..).filter(|it| **it != name).nth(KEPT - 1).is_some_and(|it| it.subject == name.subject)
+    };
     keys.retain(|key| key.split('#').next().and_then(BackupName::parse).is_some_and(is_old));
     keys
-}
-
-/// Each list starts with the newest backup.
-fn by_subject(names: impl IntoIterator<Item = BackupName>) -> BTreeMap<Subject, Vec<BackupName>> {
-    let mut subjects = BTreeMap::<_, Vec<_>>::new();
-    names.into_iter().for_each(|name| subjects.entry(name.subject).or_default().push(name));
-    subjects.values_mut().for_each(|names| names.sort_by(|a, b| b.cmp(a)));
-    subjects
 }
 
 /// Whether topics, settings, quotas, ACLs or erasures differ. Leaders and pointers change often, so their backup can wait.
@@ -113,6 +104,7 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
             }
         }
     }
+    backup.omitted.iter_mut().for_each(|text| text.truncate(text.floor_char_boundary(OMITTED_BYTES_MAX)));
     backup.omitted.sort();
     backup.omitted.dedup();
     Ok(backup)

@@ -22,6 +22,12 @@ impl ObjectBuilder {
         ObjectBuilder { object, chunks: Vec::new() }
     }
 
+    /// Begins a copy for another folder. It keeps the name, and the largest timestamp even without that record.
+    pub fn copy_of(old: &TierObject) -> ObjectBuilder {
+        let object = TierObject { end_offset: old.base_offset, bytes: 0, ..old.clone() };
+        ObjectBuilder { object, chunks: Vec::new() }
+    }
+
     /// Describes the batches so far. Its name gives the keys for the upload.
     pub fn object(&self) -> &TierObject {
         &self.object

@@ -87,9 +87,17 @@ pub fn chain(names: &[PieceName], start: i64, last_epoch: i32, epochs: &[TierEpo
 }
 
 /// Returns the offset of a new leader's first piece. `history` has the segments from the tier's end on that are ready for their upload.
-pub fn continuation(names: &[PieceName], epochs: &[TierEpoch], history: Range<i64>, history_bytes: u64) -> i64 {
+///
+/// A topic of `generation` 0 was always tiered. Its segments only wait for a quota or a copy lag, so the pieces never skip them.
+pub fn continuation(
+    names: &[PieceName],
+    epochs: &[TierEpoch],
+    generation: i64,
+    history: Range<i64>,
+    history_bytes: u64,
+) -> i64 {
     let end_from = |start| chain(names, start, -1, epochs).last().map(|last| last.end_offset);
-    let start = if history_bytes > HISTORY_BYTES_MAX { history.end } else { history.start };
+    let start = if generation != 0 && history_bytes > HISTORY_BYTES_MAX { history.end } else { history.start };
     end_from(history.start).or_else(|| end_from(start)).unwrap_or(start)
 }
 

@@ -24,7 +24,7 @@ pub enum FormatError {
 /// Encodes a message of `schemas/tier.txt` in its last version.
 ///
 /// # Panics
-/// A field exceeds the limits of the protocol, such as 2 GiB for bytes.
+/// A field exceeds the limits of the protocol, such as 32,767 bytes for a string.
 pub fn seal<M: Message>(message: &M) -> Bytes {
     let mut writer = Writer::new();
     writer.i16(M::MAX_VERSION);
@@ -33,14 +33,20 @@ pub fn seal<M: Message>(message: &M) -> Bytes {
     [&body[..], &crc32c::crc32c(&body).to_be_bytes()].concat().into()
 }
 
-/// The inverse of [`seal`].
+/// Like [`seal`], with a second copy. One damaged byte of a manifest or an index must not make all its records unreadable.
+pub fn seal_twice<M: Message>(message: &M) -> Bytes {
+    seal(message).repeat(2).into()
+}
+
+/// The inverse of [`seal`] and [`seal_twice`].
 ///
 /// # Errors
 /// [`FormatError::Checksum`] or [`FormatError::Unknown`].
 pub fn unseal<M: Message>(bytes: Bytes) -> Result<M, FormatError> {
-    let checked = bytes.split_last_chunk().filter(|(body, crc)| crc32c::crc32c(body) == u32::from_be_bytes(**crc));
-    let (body, _) = checked.ok_or(FormatError::Checksum)?;
-    let mut reader = Reader::new(bytes.slice(..body.len()));
+    let (first, second) = bytes.split_at(bytes.len() / 2);
+    let mut copies = [&bytes, first, second].into_iter().filter_map(<[u8]>::split_last_chunk);
+    let intact = copies.find(|(body, crc)| crc32c::crc32c(body) == u32::from_be_bytes(**crc));
+    let mut reader = Reader::new(bytes.slice_ref(intact.ok_or(FormatError::Checksum)?.0));
     let version = reader.i16()?;
     Ok(M::decode(&mut reader, version)?)
 }

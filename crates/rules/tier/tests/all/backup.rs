@@ -28,10 +28,32 @@ fn the_chain_follows_the_last_leader_and_ends_at_a_hole() {
 
 #[test]
 fn a_new_leader_continues_the_pieces_of_its_log_and_skips_only_a_large_history() {
-    let continuation = |names: &[PieceName], bytes| pieces::continuation(names, &epochs(), 0..50, bytes);
+    let continuation = |names: &[PieceName], bytes| pieces::continuation(names, &epochs(), 7, 0..50, bytes);
     assert_eq!(continuation(&[piece(0, 10, 1, 1), piece(10, 20, 1, 1)], 1 << 40), 10);
     assert_eq!([continuation(&[], 1 << 20), continuation(&[], 1 << 40)], [0, 50]);
     assert_eq!(continuation(&[piece(50, 60, 2, 2)], 1 << 40), 60);
+    assert_eq!(pieces::continuation(&[], &epochs(), 0, 0..50, 1 << 40), 0, "this topic was always tiered");
+}
+
+fn defaults() -> BrokerConfig {
+    BrokerConfig::new(&BrokerConfig::standalone("/data".as_ref())).expect("valid defaults").0
+}
+
+#[test]
+fn an_interval_and_the_loss_of_a_leader_that_is_also_the_controller_fit_into_70_seconds() {
+    use config::keys::broker::*;
+    let config = defaults();
+    let waits = [CONTROLLER_QUORUM_FETCH_TIMEOUT_MS, CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS, BROKER_SESSION_TIMEOUT_MS];
+    let (failover_ms, upload_ms) = (waits.map(|key| config.get(key) as u64).iter().sum::<u64>(), 5_000);
+    assert!(config.tier.backup_interval_ms + failover_ms + upload_ms <= 70_000);
+}
+
+#[test]
+fn the_longest_names_of_a_user_and_of_a_setting_fit_into_a_backup() {
+    let name = "가".repeat(32_767 / 3);
+    let image = with(image(), [setting(&name), UserScramCredentialRecord { name, ..Default::default() }.into()]);
+    let sealed = tier::seal(&backup::of_image(&image, &defaults(), 0).unwrap());
+    assert_eq!(tier::unseal::<TierMetadata>(sealed).unwrap().omitted.len(), 2);
 }
 
 #[test]
@@ -52,8 +74,6 @@ fn the_late_backup_of_a_former_writer_is_garbage() {
         "groups-3.0.1",
         "x",
     ];
-    let newest = backup::newest(keys.into_iter().filter_map(backup::BackupName::parse));
-    assert_eq!(Vec::from_iter(newest.iter().map(ToString::to_string)), [keys[3], keys[5]]);
     assert_eq!(backup::garbage(keys.map(String::from).into()), keys[..2]);
 }
 
@@ -85,8 +105,7 @@ fn image() -> Image {
 fn a_backup_has_the_image_without_its_secrets() {
     let settings = ["listener.name.a.ssl.key.password", "rsm.config.secret_access_key", "unknown"].map(setting);
     let credentials = [UserScramCredentialRecord::default().into(), DelegationTokenRecord::default().into()];
-    let (config, _) = BrokerConfig::new(&BrokerConfig::standalone("/data".as_ref())).unwrap();
-    let stored = backup::of_image(&with(with(image(), settings), credentials), &config, 0).unwrap();
+    let stored = backup::of_image(&with(with(image(), settings), credentials), &defaults(), 0).unwrap();
     assert_eq!((backup::image_of(&stored), stored.omitted.len()), (Ok(image()), 5));
 }
 

@@ -44,6 +44,17 @@ fn a_sealed_file_detects_each_flipped_bit_and_each_cut() {
 }
 
 #[test]
+fn a_manifest_survives_each_damaged_byte() {
+    let manifest = TierManifest { objects: vec![builder(5).finish(9).0], ..Default::default() };
+    let sealed = tier::seal_twice(&manifest);
+    for at in 0..sealed.len() {
+        let mut damaged = sealed.to_vec();
+        damaged[at] ^= 0xff;
+        assert_eq!(tier::unseal(damaged.into()), Ok(manifest.clone()));
+    }
+}
+
+#[test]
 fn chunks_hold_whole_batches_and_skip_gaps() {
     let mut bytes = [batch(0, 30, 9), batch(2, 10, 9), batch(10, 40, CHUNK_BYTES), batch(12, 20, 9)].concat();
     let mut builder = builder(1);

@@ -16,14 +16,15 @@ use futures::TryStreamExt;
 use host::Host;
 use metadata::Image;
 use protocol::messages::{TierIndex, TierManifest, TierPointer};
+use protocol::records::Batches;
 use quorum::{QuorumSettings, Survivor};
 use serde_json::json;
 use storage::{History, LogDir, LogDirOptions, TopicIdPartition};
 use store::Store;
 use tier::Folder;
 
-use super::objects::{batches, erased_records, load, read_chunks};
-use super::{config_of, connect};
+use super::config_of;
+use super::objects::{erased_records, load, read_chunks};
 use crate::commands::HELP;
 use crate::connection::{Brokers, block_on, read_properties};
 use crate::terminal::failure::Failure;
@@ -89,7 +90,7 @@ pub fn run(host: &Host, args: &DownloadArgs, out: &mut impl Write) -> Result<(),
     let properties = match (&args.config, &args.data) {
         (Some(file), _) => read_properties(file)?,
         (None, Some(data)) => BrokerConfig::standalone(&std::path::absolute(data)?),
-        (None, None) => return block_on(async { check::run(connect(&args.brokers).await?, args.form, out).await }),
+        (None, None) => return block_on(check::run(&args.brokers, args.form, out)),
     };
     let config = with_overrides(properties, &args.overrides)?;
     let mut table = Table::new(&["Topic", "Partition", "StartOffset", "DownloadedBytes"]);
@@ -121,13 +122,6 @@ fn inspect<T>(host: &Host, path: &Path, read: impl FnOnce(&LogDir) -> T) -> Resu
     let (log_dir, _) = LogDir::open(host.clone(), path, LogDirOptions::default()).map_err(Failure::failed)?;
     let found = read(&log_dir);
     log_dir.close().map(|()| found).map_err(Failure::failed)
-}
-
-/// Returns the command that keeps a broker from deleting the downloaded segments again.
-fn stop_of_uploads(topic: &str) -> String {
-    format!(
-        "`yeoul configs --alter --topic {topic} --add-config remote.log.copy.disable=true,local.retention.ms=-2,local.retention.bytes=-2`"
-    )
 }
 
 impl<'a> Download<'a> {
@@ -178,8 +172,8 @@ impl<'a> Download<'a> {
         let TopicIdPartition { topic, partition, .. } = id;
         if self.image.configs.of_topic(topic).get(REMOTE_LOG_COPY_DISABLE) != Some(true) {
             return Err(Failure::Failed(format!(
-                "topic `{topic}` still uploads, so the broker would delete the downloaded records again. Start the broker, and run {}",
-                stop_of_uploads(topic)
+                "topic `{topic}` still uploads, so the broker would delete the downloaded records again. Start the broker. \
+                 `yeoul storage download --check` then prints the commands that stop the uploads"
             )));
         }
         let meets_tier = (offsets.start..=offsets.end).contains(&pointer.end);
@@ -204,10 +198,10 @@ impl<'a> Download<'a> {
             let index: TierIndex = load(&*self.store, &folder.index_key(object)).await?;
             history.roll(object.base_offset).map_err(Failure::failed)?;
             let key = folder.log_key(object);
-            let mut chunks = read_chunks(&self.store, &key, &index.chunks);
+            let mut chunks = read_chunks(&self.store, &key, &index.chunks, &erased);
             while let Some(chunk) = chunks.try_next().await? {
-                for (header, batch) in batches(&key, &chunk, &erased)?.iter().filter(|it| it.0.last_offset() < end) {
-                    history.append(header, batch).map_err(Failure::failed)?;
+                for (header, batch) in Batches::new(&chunk).flatten().filter(|it| it.0.last_offset() < end) {
+                    history.append(&header, batch).map_err(Failure::failed)?;
                     self.bytes.update(|bytes| bytes + batch.len() as u64);
                 }
             }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use metadata::Image;
 use protocol::messages::TierChunk;
-use protocol::records::{BatchHeader, Batches, ErasedRecords};
+use protocol::records::ErasedRecords;
 use protocol::{Message, Uuid};
 use store::{Store, StoreError};
 
@@ -14,8 +14,6 @@ use crate::terminal::failure::Failure;
 
 /// The requests in flight for one object, which hide the latency of a bucket.
 pub(super) const READS_AHEAD: usize = 4;
-/// The broker's limit for a decompressed batch.
-const INFLATED_BYTES_MAX: usize = 256 << 20;
 
 /// Why an object cannot be used.
 #[derive(Debug)]
@@ -67,11 +65,14 @@ pub(super) async fn load<M: Message>(store: &dyn Store, key: &str) -> Result<M, 
     tier::unseal(store.get(key).await?).map_err(|error| Fault::damage(key, error))
 }
 
-/// Returns the chunks of an object in order. Each request has its own task, so that it does not time out while the caller writes.
+/// Returns the chunks of an object in order, without the erased records.
+///
+/// Each request has its own task, so that it does not time out while the caller writes.
 pub(super) fn read_chunks(
     store: &Arc<dyn Store>,
     key: &str,
     chunks: &[TierChunk],
+    erased: &ErasedRecords,
 ) -> impl Stream<Item = Result<Bytes, Fault>> {
     let reads = chunks.iter().cloned().map(move |chunk| {
         let (store, key, start) = (Arc::clone(store), key.to_owned(), chunk.position as u64);
@@ -81,7 +82,7 @@ pub(super) fn read_chunks(
         })
     });
     let reads = stream::iter(reads).buffered(READS_AHEAD);
-    reads.map(|read| read.unwrap_or_else(|error| Err(StoreError::Failed(error.to_string()).into())))
+    reads.map(move |read| without(erased, key, read.map_err(|error| StoreError::Failed(error.to_string()))??))
 }
 
 pub(super) fn erased_records(image: &Image, topic_id: Uuid, partition: i32) -> ErasedRecords {
@@ -89,11 +90,8 @@ pub(super) fn erased_records(image: &Image, topic_id: Uuid, partition: i32) -> E
     ErasedRecords::new(topic_id, erasures.flat_map(|it| &it.request.entries).filter(|it| it.partition == partition))
 }
 
-/// Splits the bytes of the object `key` into batches, without the erased records.
-pub(super) fn batches(key: &str, bytes: &Bytes, erased: &ErasedRecords) -> Result<Vec<(BatchHeader, Bytes)>, Fault> {
-    let filter = |(header, batch)| match erased.erase(batch, INFLATED_BYTES_MAX)? {
-        Some(rest) => Ok((BatchHeader::parse(&rest)?, rest)),
-        None => Ok((header, bytes.slice_ref(batch))),
-    };
-    Batches::new(bytes).map(|batch| batch.and_then(filter).map_err(|error| Fault::damage(key, error))).collect()
+/// Removes the erased records from batches of the object `key`. The result has only whole batches.
+pub(super) fn without(erased: &ErasedRecords, key: &str, batches: Bytes) -> Result<Bytes, Fault> {
+    let kept = tier::erasure::without(erased, &batches, storage::INFLATED_BYTES_MAX);
+    Ok(kept.map_err(|error| Fault::damage(key, error))?.unwrap_or(batches))
 }

@@ -9,13 +9,13 @@ use std::time::Duration;
 use ::tier::pieces::{self, PIECE_BYTES, PieceName};
 use ::tier::seal;
 use bytes::Bytes;
-use protocol::messages::{TierEpoch, TierPiece};
+use protocol::messages::TierPiece;
 use storage::{ExportError, Log};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
-use super::TierError;
 use super::leader::{Leader, on_disk};
+use super::{TierError, tier_epochs};
 
 /// The pieces that a broker has in memory at once.
 const PIECES_MAX: usize = 8;
@@ -102,7 +102,7 @@ impl PieceWriter<'_> {
 
     /// Continues the pieces of former leaders.
     async fn find_end(&self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
-        let (keys, log) = (list(self.leader).await?, Arc::clone(log));
+        let (keys, log, generation) = (list(self.leader).await?, Arc::clone(log), self.leader.term.generation);
         on_disk(move || {
             let names = keys.iter().filter_map(|key| PieceName::parse(key));
             let names = Vec::from_iter(names.filter(|name| name.end_offset <= log.log_end_offset()));
@@ -110,7 +110,8 @@ impl PieceWriter<'_> {
             closed.pop();
             closed.retain(|part| part.end_offset <= log.last_stable_offset());
             let history = from..closed.last().map_or(from, |last| last.end_offset);
-            Ok(pieces::continuation(&names, &epochs_of(&log), history, closed.iter().map(|part| part.bytes).sum()))
+            let bytes = closed.iter().map(|part| part.bytes).sum();
+            Ok(pieces::continuation(&names, &tier_epochs(&log.epochs()), generation, history, bytes))
         })
         .await
     }
@@ -147,10 +148,6 @@ pub(super) async fn list(leader: &Leader) -> Result<Vec<String>, TierError> {
     Ok(listed.into_iter().map(|file| file.key).collect())
 }
 
-fn epochs_of(log: &Log) -> Vec<TierEpoch> {
-    log.epochs().iter().map(|it| TierEpoch { epoch: it.epoch, start_offset: it.start_offset }).collect()
-}
-
 /// Adds batches to a piece, and seals it. Blocks on disk I/O.
 fn fill(
     piece: TierPiece,
@@ -159,7 +156,7 @@ fn fill(
     leader_epoch: i32,
 ) -> Result<(PieceName, Bytes), ExportError> {
     // Each read proves that the leadership still lasts, so the epochs come first.
-    let (epochs, mut export) = (epochs_of(log), log.export(offsets.clone(), leader_epoch));
+    let (epochs, mut export) = (tier_epochs(&log.epochs()), log.export(offsets.clone(), leader_epoch));
     let mut batches = Vec::new();
     while batches.len() < PIECE_BYTES
         && let Some(run) = export.read()?

@@ -11,12 +11,12 @@ use storage::files::producer_snapshot;
 use store::{Store, Upload};
 use tier::pieces::{self, PieceName};
 use tier::restore::{choose_manifest, end_of, longest_run};
-use tier::{Folder, ManifestName, ObjectBuilder, seal};
+use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::Restore;
 use super::report::PartitionEnd;
 use super::source::LEADER_EPOCH_STEP;
-use crate::commands::storage::objects::{Fault, batches, erased_records, load, read_chunks, unless_damaged};
+use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
 
 /// A live source deletes pieces and objects during the copy. Each attempt continues with a new listing.
 const ATTEMPTS_MAX: usize = 20;
@@ -90,7 +90,7 @@ impl Copier<'_> {
     async fn attempt(&mut self, listing: &Listing, topic: &Topic, partition: i32) -> Result<Copied, Fault> {
         let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
         let mut plan = self.plan(listing, &known, topic.partition(partition).map_or(0, |it| it.leader_epoch)).await?;
-        self.copy_objects(listing, &mut plan).await?;
+        self.copy_objects(listing, &mut plan.manifest).await?;
         let end_offset = self.join_pieces(&mut plan).await?;
         let Plan { name, manifest, stored_end, .. } = plan;
         if end_offset < stored_end {
@@ -108,7 +108,7 @@ impl Copier<'_> {
         };
         end.note_end(manifest.high_watermark.max(stored_end));
         if let Some((store, folder)) = &self.to {
-            store.put(&folder.key(name), seal(&TierManifest { high_watermark: pointer.end, ..manifest })).await?;
+            store.put(&folder.key(name), seal_twice(&TierManifest { high_watermark: pointer.end, ..manifest })).await?;
         }
         let partition = RestoredPartition { leader_epoch: name.leader_epoch.saturating_add(1), pointer };
         Ok(Copied { partition, end, damage: std::mem::take(&mut self.damage) })
@@ -145,11 +145,11 @@ impl Copier<'_> {
         Ok(Plan { name, manifest, pieces, newest_piece, stored_end })
     }
 
-    /// Leaves only the copied objects in the plan's manifest.
-    async fn copy_objects(&mut self, listing: &Listing, Plan { name, manifest, .. }: &mut Plan) -> Result<(), Fault> {
+    /// Leaves only the copied objects in the manifest.
+    async fn copy_objects(&mut self, listing: &Listing, manifest: &mut TierManifest) -> Result<(), Fault> {
         let (wanted, mut copies) = (tier::objects_from(manifest, manifest.log_start_offset), Vec::new());
         for object in wanted {
-            let copy = unless_damaged(self.copy_object(listing, *name, object).await, &mut self.damage)?;
+            let copy = unless_damaged(self.copy_object(listing, object).await, &mut self.damage)?;
             self.copied.extend(copy.clone().map(|it| (it.name.clone(), it)));
             copies.push(copy);
         }
@@ -159,12 +159,8 @@ impl Copier<'_> {
         Ok(())
     }
 
-    async fn copy_object(
-        &self,
-        listing: &Listing,
-        name: ManifestName,
-        object: &TierObject,
-    ) -> Result<TierObject, Fault> {
+    /// A copy keeps the name, so that a repeated command finds it.
+    async fn copy_object(&self, listing: &Listing, object: &TierObject) -> Result<TierObject, Fault> {
         let (store, key) = (&self.restore.source.store, self.from.log_key(object));
         let has_erasure = self.erased.overlaps(object.base_offset..object.end_offset);
         let is_present = !has_erasure && self.to.as_ref().is_some_and(|(_, to)| has_object(&self.present, to, object));
@@ -175,44 +171,41 @@ impl Copier<'_> {
             return Err(Fault::damage(&key, "its size is wrong"));
         }
         let index: TierIndex = load(&**store, &self.from.index_key(object)).await?;
-        let mut new = NewObject::new(ObjectBuilder::new(name.object(object.base_offset)), object.clone());
-        let mut chunks = read_chunks(store, &key, &index.chunks);
-        while let Some(mut chunk) = chunks.try_next().await? {
-            if has_erasure {
-                chunk =
-                    batches(&key, &chunk, &self.erased)?.iter().map(|it| &it.1[..]).collect::<Vec<_>>().concat().into();
-            }
+        let mut new = NewObject { builder: ObjectBuilder::copy_of(object), upload: None };
+        let mut chunks = read_chunks(store, &key, &index.chunks, &self.erased);
+        while let Some(chunk) = chunks.try_next().await? {
             self.write(&mut new, chunk).await?;
         }
-        let producers = super::pieces::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
-        self.finish(new, TierIndex { producers: producer_snapshot::encode(producers, None).into(), ..index.clone() })
-            .await
+        let open = super::pieces::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
+        let producers = producer_snapshot::encode(open, None).into();
+        self.finish(new, object.end_offset, TierIndex { producers, ..index.clone() }).await
     }
 
     /// Verifies whole batches, and adds them to an object.
     pub(super) async fn write(&self, new: &mut NewObject, batches: Bytes) -> Result<(), Fault> {
-        new.builder.push(&batches).map_err(|error| Fault::damage(&self.from.log_key(&new.original), error))?;
+        new.builder.push(&batches).map_err(|error| Fault::damage(&self.from.log_key(new.builder.object()), error))?;
         self.restore.read_bytes.update(|bytes| bytes + batches.len() as u64);
         let Some((store, folder)) = &self.to else { return Ok(()) };
         let upload = match &mut new.upload {
             Some(upload) => upload,
-            none => none.insert(store.upload(&folder.log_key(&new.original)).await.map_err(Fault::Store)?),
+            none => none.insert(store.upload(&folder.log_key(new.builder.object())).await.map_err(Fault::Store)?),
         };
         upload.write(batches).await.map_err(Fault::Store)
     }
 
     /// Stores an object, and its index with the new chunks.
-    pub(super) async fn finish(&self, mut new: NewObject, index: TierIndex) -> Result<TierObject, Fault> {
+    pub(super) async fn finish(&self, mut new: NewObject, end: i64, index: TierIndex) -> Result<TierObject, Fault> {
         // An object that only covers a gap needs a file too.
         self.write(&mut new, Bytes::new()).await?;
         if let Some(upload) = new.upload {
             upload.finish().await.map_err(Fault::Store)?;
         }
-        let (built, chunks) = new.builder.finish(new.original.end_offset);
-        let max_timestamp = built.max_timestamp.max(new.original.max_timestamp);
-        let object = TierObject { name: new.original.name, max_timestamp, ..built };
+        let (object, chunks) = new.builder.finish(end);
         if let Some((store, folder)) = &self.to {
-            store.put(&folder.index_key(&object), seal(&TierIndex { chunks, ..index })).await.map_err(Fault::Store)?;
+            store
+                .put(&folder.index_key(&object), seal_twice(&TierIndex { chunks, ..index }))
+                .await
+                .map_err(Fault::Store)?;
         }
         Ok(object)
     }
@@ -221,13 +214,6 @@ impl Copier<'_> {
 /// An object on its way into the new store.
 pub(super) struct NewObject {
     pub(super) builder: ObjectBuilder,
-    /// A copy keeps the name, so that a repeated command finds it.
-    original: TierObject,
-    upload: Option<Box<dyn Upload>>,
-}
-
-impl NewObject {
-    pub(super) fn new(builder: ObjectBuilder, original: TierObject) -> NewObject {
-        NewObject { builder, original, upload: None }
-    }
+    /// `None` before the first write, and in a dry run.
+    pub(super) upload: Option<Box<dyn Upload>>,
 }

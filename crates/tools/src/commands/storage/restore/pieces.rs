@@ -2,16 +2,16 @@
 
 use futures::{StreamExt, stream};
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPiece};
-use protocol::records::{BatchHeader, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
-use storage::ProducerEntry;
+use protocol::records::{BatchHeader, Batches, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
 use storage::files::{Malformed, producer_snapshot};
 use storage::producers::Producers;
+use storage::{AbortedTransaction, ProducerEntry};
 use tier::ObjectBuilder;
 use tier::pieces::{self, PieceName, epoch_before};
 use tier::restore::end_of;
 
 use super::partition::{Copier, NewObject, Plan};
-use crate::commands::storage::objects::{Fault, READS_AHEAD, batches, load, unless_damaged};
+use crate::commands::storage::objects::{Fault, READS_AHEAD, load, unless_damaged, without};
 
 /// Returns the producers with an open transaction at the end of an object.
 ///
@@ -39,13 +39,8 @@ impl Tail {
         let committed =
             open.iter().filter(|it| !is_aborted(it.producer_id)).map(|it| it.current_txn_first_offset).collect();
         epochs.retain(|it| it.start_offset < end);
-        Ok(Tail {
-            end,
-            producers: Producers::from_snapshot(&open, 0, i64::MAX),
-            aborted: Vec::new(),
-            epochs,
-            committed,
-        })
+        let producers = Producers::from_snapshot(&open, 0, i64::MAX);
+        Ok(Tail { end, producers, aborted: Vec::new(), epochs, committed })
     }
 
     /// Returns false for a batch that the log has already, because pieces can overlap.
@@ -54,12 +49,10 @@ impl Tail {
             return false;
         }
         let marker = header.is_control().then(|| read_end_txn(batch).ok().flatten()).flatten();
-        if let Some(it) = self.producers.record(header, marker) {
-            self.aborted.push(TierAbort {
-                producer_id: it.producer_id,
-                first_offset: it.first_offset,
-                last_offset: it.last_offset,
-            });
+        if let Some(AbortedTransaction { producer_id, first_offset, last_offset, .. }) =
+            self.producers.record(header, marker)
+        {
+            self.aborted.push(TierAbort { producer_id, first_offset, last_offset });
         }
         if header.partition_leader_epoch > self.epochs.last().map_or(-1, |it| it.epoch) {
             self.epochs.push(TierEpoch { epoch: header.partition_leader_epoch, start_offset: self.end });
@@ -107,22 +100,22 @@ impl Copier<'_> {
         };
         let chain = pieces::chain(&plan.pieces, start, epoch_before(&epochs, start), &plan.newest_piece.epochs);
         let mut tail = Tail::after(&index, start, epochs).map_err(|error| Fault::damage(self.from.as_str(), error))?;
-        let builder = ObjectBuilder::new(plan.name.object(start));
-        let original = builder.object().clone();
-        let mut new = NewObject::new(builder, original);
+        let mut new = NewObject { builder: ObjectBuilder::new(plan.name.object(start)), upload: None };
         let (from, erased) = (&self.from, &self.erased);
-        let read = |key: String| async move { batches(&key, &load::<TierPiece>(store, &key).await?.batches, erased) };
+        let read = |key: String| async move { without(erased, &key, load::<TierPiece>(store, &key).await?.batches) };
         let mut reads = stream::iter(&chain).map(|name| read(name.key(from))).buffered(READS_AHEAD);
         while let Some(read) = reads.next().await
             && let Some(batches) = unless_damaged(read, &mut self.damage)?
         {
-            let added = batches.iter().filter(|(header, batch)| tail.add(header, batch)).map(|it| &it.1[..]);
+            let added =
+                Batches::new(&batches).flatten().filter(|(header, batch)| tail.add(header, batch)).map(|it| it.1);
             self.write(&mut new, added.collect::<Vec<_>>().concat().into()).await?;
         }
         let (end, markers) = (tail.end, tail.close(plan.name.leader_epoch));
         if tail.end > start {
             self.write(&mut new, markers.into()).await?;
-            manifest.objects.push(self.finish(new, TierIndex { aborted: tail.aborted, ..Default::default() }).await?);
+            let index = TierIndex { aborted: tail.aborted, ..Default::default() };
+            manifest.objects.push(self.finish(new, tail.end, index).await?);
         }
         manifest.epochs = tail.epochs;
         Ok(end)
@@ -131,8 +124,6 @@ impl Copier<'_> {
 
 #[cfg(test)]
 mod tests {
-    use protocol::records::Batches;
-
     use super::*;
 
     #[test]
