@@ -89,7 +89,7 @@ impl Brokers {
 
     /// Returns these flags for a command that the user can paste, each after a space. Omits the default address.
     pub fn flags(&self) -> String {
-        let omitted = if self.bootstrap_server == [DEFAULT_BROKER] { 2 } else { 0 };
+        let omitted = if self.bootstrap_server.iter().all(|it| it == DEFAULT_BROKER) { 2 } else { 0 };
         self.words().iter().skip(omitted).map(|word| format!(" {}", config::shell_word(word))).collect()
     }
 

@@ -105,7 +105,8 @@ def damage(cluster):
     for key in (history.objects(".piece")[-1], history.objects(".manifest")[-1], history.objects(".index")[0], history.objects(".log")[0]):
         path = cluster.store.path / key
         intact = path.read_bytes()
-        for damaged in (intact[:-1], intact[:7] + bytes([intact[7] ^ 1]) + intact[8:]):
+        # A manifest and an index have two copies of their content.
+        for damaged in (intact[:-1], intact.replace(intact[:20], intact[:7] + bytes([intact[7] ^ 1]) + intact[8:20])):
             path.write_bytes(damaged)
             check(key in str(restore(cluster, cluster.store, "--dry-run", code=1)["problems"]), f"the report does not name {key}")
         path.write_bytes(intact)
@@ -149,18 +150,20 @@ def second_loss(cluster):
 
 
 def old_directory(cluster):
-    """after each start from an old copy of the directory, a restore has exactly the new records, topics and offsets"""
+    """after each start from old copies of all directories, a restore has exactly the new records, topics and offsets"""
     recent, tiered = History(cluster, "recent", configs=ONLY_PIECES).add(10), History(cluster, "tiered")
     cluster.stop()
-    copy, kept, backups = shutil.copytree(cluster[1].data, Path(cluster.home, "copy")), dict(recent.expected), set()
+    copies = {node.data: shutil.copytree(node.data, Path(cluster.home, f"copy-{node.id}")) for node in cluster.nodes}
+    kept, backups = dict(recent.expected), set()
     # A restore must not look into this folder.
     (cluster.store.path / "lost+found").mkdir()
     (cluster.store.path / "lost+found/backup").touch()
     for count in (30, 25, 15):
         cluster.kill()
-        shutil.rmtree(cluster[1].data)
-        shutil.copytree(copy, cluster[1].data)
-        cluster.start()
+        for data, copy in copies.items():
+            shutil.rmtree(data)
+            shutil.copytree(copy, data)
+        cluster.start().wait_until_in_sync()
         (backup,) = cluster.until(lambda: {path.name for path in cluster.store.path.glob("*/backup/*")} - backups, "a new backup begins")
         backups.add(backup)
         wait_for_adoption(cluster, tiered)

@@ -31,8 +31,8 @@ use clap::Subcommand;
 
 use crate::terminal::failure::Failure;
 
-/// The layout of the help: description, examples, usage, then all flags.
-pub const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}";
+/// The layout of the help: description, examples, usage, all flags, then the steps of a procedure.
+pub const HELP: &str = "{about}\n\nExamples:\n  {before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
 /// The commands that replace a Kafka tool. They accept its flags, print the same text and return the same exit codes.
 pub const KAFKA_TOOLS: [&str; 32] = [

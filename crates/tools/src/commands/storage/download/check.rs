@@ -8,7 +8,8 @@ use protocol::ErrorCode;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use serde_json::json;
 
-use super::stop_of_uploads;
+use crate::commands::storage::connect;
+use crate::connection::Brokers;
 use crate::terminal::failure::Failure;
 use crate::terminal::table::{Form, Table};
 
@@ -16,8 +17,11 @@ use crate::terminal::table::{Form, Table};
 const DEBUGGING_REPLICA: i32 = -2;
 const EARLIEST: i64 = -2;
 const EARLIEST_LOCAL: i64 = -4;
+/// These settings keep a broker from deleting the downloaded segments again.
+const READ_ONLY: &str = "remote.log.copy.disable=true,local.retention.ms=-2,local.retention.bytes=-2";
 
-pub(super) async fn run(mut cluster: Cluster, form: Form, out: &mut impl Write) -> Result<(), Failure> {
+pub(super) async fn run(brokers: &Brokers, form: Form, out: &mut impl Write) -> Result<(), Failure> {
+    let (mut cluster, mut commands) = (connect(brokers).await?, String::new());
     let topics = cluster.topics().await?;
     let names: Vec<String> = topics.iter().map(|topic| topic.name.clone().unwrap_or_default()).collect();
     let settings = cluster.topic_configs(&names).await?;
@@ -28,7 +32,9 @@ pub(super) async fn run(mut cluster: Cluster, form: Form, out: &mut impl Write) 
             continue;
         }
         if !is_on(REMOTE_LOG_COPY_DISABLE.name) {
-            return Err(Failure::Failed(format!("topic `{name}` still uploads. Run {}", stop_of_uploads(name))));
+            commands +=
+                &format!("\n  yeoul configs{} --alter --topic {name} --add-config {READ_ONLY}", brokers.flags());
+            continue;
         }
         let replicas = topic
             .partitions
@@ -42,11 +48,17 @@ pub(super) async fn run(mut cluster: Cluster, form: Form, out: &mut impl Write) 
             table.add([json!(name), json!(partition), json!(broker), json!(lacking)]);
         }
     }
+    if !commands.is_empty() {
+        return Err(Failure::Failed(format!(
+            "some topics still upload. Run these commands, and check again:{commands}"
+        )));
+    }
     write!(out, "{}", table.show(form.output))?;
     match is_complete {
         true => Ok(form.remark("Each replica has all its records. You can switch tiering off.")?),
         false => Err(Failure::failed(
-            "some brokers still need the tier. Stop each of them, and run `yeoul storage download --config FILE` there",
+            "some brokers still need the tier. For one after the other: stop it, run `yeoul storage download` with its \
+             `--config FILE` or `--data DIR`, and start it. Then check again",
         )),
     }
 }

@@ -24,7 +24,7 @@ const OWN_FEATURES: [(&str, &str, &str); 3] = [
     (
         TIER_VERSION,
         "Apache Kafka cannot read Yeoul's tiered storage",
-        "run `yeoul storage download`, switch tiering off, and disable the feature yeoul.tier.version: see docs/tiering.md",
+        "follow the steps in `yeoul storage download --help`, which keep the records and disable the feature yeoul.tier.version",
     ),
     (WITNESS_VERSION, NO_WITNESS, THIRD_BROKER),
     (
