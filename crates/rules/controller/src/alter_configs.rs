@@ -159,7 +159,7 @@ fn error_fields(outcome: Result<(), Refusal>) -> (ErrorCode, Option<String>) {
 }
 
 fn decide(
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     requested: &[RequestedResource<'_>],
     listener: Listener,
 ) -> (Vec<MetadataRecord>, Outcomes) {
@@ -217,7 +217,7 @@ fn precheck(
 }
 
 /// Returns the records for one resource.
-fn of_resource(context: &Context<'_>, requested: &RequestedResource<'_>) -> Result<Vec<MetadataRecord>, Refusal> {
+fn of_resource(context: &mut Context<'_>, requested: &RequestedResource<'_>) -> Result<Vec<MetadataRecord>, Refusal> {
     let records = change::records(&context.image.configs, requested)?;
     let tier = validate::check(context, &requested.resource, &records)?;
     Ok(records.into_iter().map(Into::into).chain(tier).collect())

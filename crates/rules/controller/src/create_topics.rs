@@ -6,7 +6,7 @@ use config::{Overrides, describe_topic, validate_topic_configs};
 use metadata::{Partition, ResourceType};
 use protocol::messages::create_topics_request::{CreatableTopic, CreateTopicsRequest};
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult, CreateTopicsResponse};
-use protocol::messages::{ConfigRecord, MetadataRecord, TopicRecord};
+use protocol::messages::{ConfigRecord, MetadataRecord, TierTopicRecord, TopicRecord};
 use protocol::{ErrorCode, Uuid};
 
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
@@ -97,7 +97,7 @@ fn create_topic(
     records.extend(overrides.into_iter().map(|(name, value)| config_record(&topic.name, name, value)));
     let numbered = (0..).zip(&partitions);
     records.extend(numbered.map(|(number, partition)| partition.to_record(topic_id, number).into()));
-    records.extend(switch.map(|is_tiered| tiers::switch_record(context.image, topic_id, is_tiered)));
+    records.extend(switch.map(|is_tiered| TierTopicRecord { topic_id, generation: 0, is_tiered }.into()));
     Ok(result)
 }
 

@@ -45,9 +45,11 @@ pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) ->
     }
 }
 
-/// Returns the record of a [`switch`].
-pub(crate) fn switch_record(image: &Image, topic_id: Uuid, is_tiered: bool) -> MetadataRecord {
-    let generation = image.tiers.generation(topic_id).unwrap_or_else(|| image.tiers.next_generation(topic_id));
+/// Returns the record of an existing topic's [`switch`]. The metadata can have forgotten the topic's earlier folders: after a recovery, a
+/// restore, or without the feature. So a new generation is random.
+pub(crate) fn switch_record(context: &mut Context<'_>, topic_id: Uuid, is_tiered: bool) -> MetadataRecord {
+    let generation =
+        context.image.tiers.generation(topic_id).unwrap_or_else(|| (context.random)().cast_signed() & i64::MAX);
     TierTopicRecord { topic_id, generation, is_tiered }.into()
 }
 
@@ -106,8 +108,8 @@ pub(crate) fn with_feature(context: &mut Context<'_>, mut records: Vec<MetadataR
 pub(crate) fn obstacle_to_lowering(image: &Image, is_unsafe: bool) -> Option<String> {
     if let Some(name) = tiered_names(image).next() {
         return Some(format!(
-            "Topic {name} is tiered. To keep its records, run `yeoul storage download` first. Then set \
-             `remote.storage.enable=false,remote.log.delete.on.disable=true`. See docs/tiering.md."
+            "Topic {name} is tiered. Switching that off deletes its tiered records. To keep them, follow the steps in \
+             `yeoul storage download --help`."
         ));
     }
     let pending =

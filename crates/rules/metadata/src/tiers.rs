@@ -8,11 +8,9 @@ use rpds::RedBlackTreeMapSync;
 
 use crate::{ApplyError, Delta, Topics};
 
-/// A topic that is tiered, or was tiered before.
 #[derive(Clone, Debug, PartialEq)]
 struct TopicTier {
     generation: i64,
-    is_tiered: bool,
     pointers: RedBlackTreeMapSync<i32, TierPointer>,
 }
 
@@ -32,17 +30,12 @@ impl Tiers {
 
     /// Returns the generation that names a topic's folder. `None` unless the topic is tiered.
     pub fn generation(&self, topic_id: Uuid) -> Option<i64> {
-        self.topics.get(&topic_id).filter(|topic| topic.is_tiered).map(|topic| topic.generation)
-    }
-
-    /// Returns a generation that the topic has not used, so that a pending deletion cannot hit its new objects.
-    pub fn next_generation(&self, topic_id: Uuid) -> i64 {
-        self.topics.get(&topic_id).map_or(0, |topic| topic.generation.wrapping_add(1))
+        self.topics.get(&topic_id).map(|topic| topic.generation)
     }
 
     /// Returns the id and the generation of each tiered topic, ordered by id.
     pub fn topics(&self) -> impl Iterator<Item = (Uuid, i64)> {
-        self.topics.iter().filter(|(_, topic)| topic.is_tiered).map(|(id, topic)| (*id, topic.generation))
+        self.topics.iter().map(|(id, topic)| (*id, topic.generation))
     }
 
     /// Returns the pointer of a partition. `None` before the first commit of a leader.
@@ -72,14 +65,14 @@ impl Tiers {
             &MetadataRecord::TierTopic(TierTopicRecord { topic_id, generation, is_tiered }) => {
                 let partitions = topics.by_id(topic_id).ok_or(unknown(topic_id))?.partitions();
                 delta.tiers_changed.entry(topic_id).or_default().extend(partitions.map(|(number, _)| number));
-                // A repetition must not delete the folder in use.
-                if !is_tiered || self.generation(topic_id) != Some(generation) {
+                if !is_tiered {
                     self.remove_topic(topic_id);
-                    self.topics.insert_mut(topic_id, TopicTier { generation, is_tiered, pointers: Default::default() });
+                } else if !self.topics.contains_key(&topic_id) {
+                    self.topics.insert_mut(topic_id, TopicTier { generation, pointers: Default::default() });
                 }
             }
             MetadataRecord::TierPointer(new) => {
-                let topic = self.topics.get_mut(&new.topic_id).filter(|topic| topic.is_tiered);
+                let topic = self.topics.get_mut(&new.topic_id);
                 topic.ok_or(unknown(new.topic_id))?.pointers.insert_mut(new.partition, new.pointer.clone());
                 delta.tiers_changed.entry(new.topic_id).or_default().insert(new.partition);
             }
@@ -103,7 +96,7 @@ impl Tiers {
 
     pub(crate) fn records(&self) -> impl Iterator<Item = MetadataRecord> {
         let topics = self.topics.iter().flat_map(|(&topic_id, topic)| {
-            let first = TierTopicRecord { topic_id, generation: topic.generation, is_tiered: topic.is_tiered };
+            let first = TierTopicRecord { topic_id, generation: topic.generation, is_tiered: true };
             let pointers = topic.pointers.iter().map(move |(&partition, pointer)| {
                 MetadataRecord::from(TierPointerRecord { topic_id, partition, pointer: pointer.clone() })
             });

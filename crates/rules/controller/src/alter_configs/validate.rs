@@ -18,7 +18,7 @@ const OWNER_CHARS_MAX: usize = 255;
 
 /// Checks the settings that a resource would have after these records. Returns a further record if they switch tiering on or off.
 pub(super) fn check(
-    context: &Context<'_>,
+    context: &mut Context<'_>,
     resource: &ConfigResource,
     records: &[ConfigRecord],
 ) -> Result<Option<MetadataRecord>, Refusal> {
@@ -36,7 +36,7 @@ pub(super) fn check(
     let topic = context.image.topics.by_name(&resource.name).filter(|_| resource.resource_type == ResourceType::TOPIC);
     let Some(topic) = topic else { return Ok(None) };
     let switch = tiers::switch(context, &topic.name, &settings)?;
-    Ok(switch.map(|is_tiered| tiers::switch_record(context.image, topic.id, is_tiered)))
+    Ok(switch.map(|is_tiered| tiers::switch_record(context, topic.id, is_tiered)))
 }
 
 /// Whether a stored setting no longer exists, such as `message.format.version` of Apache Kafka 3.9. It must not prevent other changes.

@@ -37,8 +37,12 @@ fn cluster() -> TestCluster {
     cluster
 }
 
+/// The topic has generation 0, as if it was created with a tier.
 fn tiered() -> TestCluster {
     let mut cluster = cluster();
+    let feature = FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 1 };
+    let topic = TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered: true };
+    cluster.apply(&[feature.into(), TierIdRecord { tier_id: Uuid([9; 16]) }.into(), topic.into()]);
     assert_eq!(alter(&mut cluster, "t", ON), "");
     cluster
 }
@@ -100,7 +104,7 @@ fn the_first_tiered_topic_raises_the_feature_unless_a_node_runs_apache_kafka_or_
     cluster.apply(&[node(2, true, &[TIER_VERSION])]);
     assert_eq!(alter(cluster, "t", ON), "");
     let image = cluster.image();
-    assert_eq!((image.features.level(TIER_VERSION), image.tiers.generation(TOPIC)), (1, Some(0)));
+    assert_eq!((image.features.level(TIER_VERSION), image.tiers.generation(TOPIC).is_some()), (1, true));
     assert_eq!((image.tiers.id().is_some(), image.cluster.tier_caretaker()), (true, Some(1)));
     let kafka = controller_registration(image, &ControllerRegistrationRequest::default());
     assert_eq!(kafka.reply.error_code, ErrorCode::UnsupportedVersion.code());
@@ -178,10 +182,11 @@ fn a_former_folder_is_deleted_at_once_and_after_an_hour_but_never_the_folder_in_
     let cluster = &mut tiered();
     commit(cluster, &upload("", "a", 0, 10));
     assert_eq!([OFF, ON].map(|settings| alter(cluster, "t", settings)), ["", ""]);
-    assert_eq!((cluster.image().tiers.generation(TOPIC), cluster.image().tiers.pointer(TOPIC, 0)), (Some(1), None));
+    let generation = cluster.image().tiers.generation(TOPIC).unwrap();
+    assert!(generation > 0 && cluster.image().tiers.pointer(TOPIC, 0).is_none());
     assert_eq!([0, 3_599_999, 3_600_000, i64::MAX].map(|ms| sweep(cluster, ms)), [vec![0], vec![], vec![0], vec![]]);
     cluster.apply(&[RemoveTopicRecord { topic_id: TOPIC }.into()]);
-    assert_eq!(sweep(cluster, 0), [1]);
+    assert_eq!(sweep(cluster, 0), [generation]);
 }
 
 #[test]
@@ -193,6 +198,45 @@ fn the_feature_stays_while_the_store_has_records() {
     sweep(cluster, 0);
     assert!(lowers(cluster, 2));
     assert_eq!(cluster.image().tiers, Default::default());
+}
+
+#[test]
+fn a_topic_never_returns_to_a_folder_that_the_metadata_has_forgotten() {
+    let (cluster, mut used) = (&mut tiered(), std::collections::BTreeSet::from([0]));
+    for _ in 0..2 {
+        alter(cluster, "t", OFF);
+        assert!(lowers(cluster, 3));
+        alter(cluster, "t", ON);
+        assert!(used.insert(cluster.image().tiers.generation(TOPIC).unwrap()));
+    }
+}
+
+#[test]
+fn metadata_from_an_old_copy_repeats_no_producer_id() {
+    let request = AllocateProducerIdsRequest { broker_id: 1, broker_epoch: 10 };
+    let start = |now_ms| allocate_producer_ids(tiered().image(), &request, now_ms).reply.producer_id_start;
+    assert_eq!([start(5), start(6)], [5000, 6000]);
+}
+
+#[test]
+fn only_a_backup_that_the_log_contradicts_begins_a_second_one() {
+    for (last_epoch, end, epoch_at_backup, is_lost) in [
+        (7, 100, Some(7), false),
+        (6, 50, Some(6), false),
+        (2, 10, None, false),
+        (7, 101, Some(7), true),
+        (6, 90, Some(7), true),
+        (8, 10, None, true),
+    ] {
+        let (mut cluster, pointer) = (tiered(), TierPointer { last_epoch, end, ..Default::default() });
+        let request = CommitTierRequest { topic_id: Uuid([9; 16]), generation: 1, pointer, ..Default::default() };
+        let log = MetadataLog { end_offset: 100, epoch: 7, epoch_at_backup, is_own_request: true };
+        for _ in 0..2 {
+            cluster.run(|context| leave_lost_changes(context, &request, log));
+            let epoch = cluster.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().leader_epoch;
+            assert_eq!(epoch, if is_lost { 1004 } else { 4 }, "{request:?}");
+        }
+    }
 }
 
 /// Returns a cluster that is prepared for a restore, and the request for a topic.

@@ -13,11 +13,10 @@ use host::threads::Mutex;
 use protocol::Message;
 use protocol::messages::{TierAbort, TierChunk, TierEpoch, TierIndex, TierManifest, TierObject};
 use quorum::watch;
-use storage::Throttle;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
 
-use super::{Tier, TierError};
+use super::{Quota, Tier, TierError};
 use crate::node::Node;
 
 /// The concurrent requests to the store for each cache.
@@ -41,8 +40,7 @@ pub(super) struct Downloads {
     /// Awaited chunks get their memory in the order of their arrival.
     turn: tokio::sync::Mutex<()>,
     has_room: Notify,
-    /// The bytes per second, and their use.
-    quota: Mutex<(f64, Throttle)>,
+    quota: Quota,
 }
 
 /// Verified batches, which can include erased records. Their readers need neither the manifest nor the index.
@@ -266,12 +264,8 @@ impl Downloads {
         Some(download)
     }
 
-    /// Returns the time until `remote.log.manager.fetch.max.bytes.per.second` allows a further download. A new rate cancels the debt.
+    /// Returns the time until `remote.log.manager.fetch.max.bytes.per.second` allows a further download.
     fn charge(&self, node: &Node, bytes: usize) -> Duration {
-        let (rate, mut quota) = (node.config().tier.fetch_bytes_per_second_max as f64, self.quota.lock());
-        if quota.0 != rate {
-            *quota = (rate, Throttle::default());
-        }
-        quota.1.note(node.host.clock.monotonic(), bytes, rate)
+        self.quota.charge(node.host.clock.monotonic(), bytes, node.config().tier.fetch_bytes_per_second_max)
     }
 }

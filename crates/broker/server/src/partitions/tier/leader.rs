@@ -14,13 +14,13 @@ use host::threads::Mutex;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::{CommitTierRequest, TierPointer};
-use storage::{ExportError, Throttle};
+use storage::ExportError;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::sleep;
 
 use super::status::Progress;
 use super::upload::Copier;
-use super::{Tier, TierError};
+use super::{Quota, Tier, TierError};
 use crate::node::{Node, topic_settings};
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, Partitions, ServedPartitions};
@@ -38,25 +38,13 @@ pub(super) struct Leaders {
     /// `remote.log.manager.copier.thread.pool.size` limits the running operations on the store, and so their memory.
     pub(super) operations: Semaphore,
     pub(super) surveys: Semaphore,
-    /// With its rate in bytes per second.
-    quota: Mutex<(u64, Throttle)>,
-}
-
-impl Leaders {
-    /// Counts uploaded bytes, and returns the pause that the quota demands. A new rate starts without a debt.
-    pub(super) fn throttle(&self, now: Duration, bytes: usize, rate: u64) -> Duration {
-        let mut quota = self.quota.lock();
-        if quota.0 != rate {
-            *quota = (rate, Throttle::default());
-        }
-        quota.1.note(now, bytes, rate as f64)
-    }
+    pub(super) quota: Quota,
 }
 
 impl Default for Leaders {
     fn default() -> Leaders {
         let (operations, surveys) = (Semaphore::new(0), Semaphore::new(SURVEYS_MAX));
-        Leaders { progress: Mutex::default(), operations, surveys, quota: Mutex::default() }
+        Leaders { progress: Mutex::default(), operations, surveys, quota: Quota::default() }
     }
 }
 

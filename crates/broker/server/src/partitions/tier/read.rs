@@ -99,7 +99,9 @@ impl TierReader<'_> {
             let (offset, log) = (request.offset, &partition.log);
             match local {
                 local if request.up_to == ReadLimit::Acknowledged => return local,
-                Err(ErrorCode::OffsetOutOfRange) | Ok(_) if offset < tier.pointer.start => {
+                Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) | Ok(_)
+                    if offset < tier.pointer.start =>
+                {
                     return Err(ErrorCode::OffsetOutOfRange);
                 }
                 Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) if offset < tier.pointer.end => {}

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ::tier::manifests::{self, Listing};
 use ::tier::retention::Extent;
 use ::tier::schedule::Schedule;
-use ::tier::{ManifestName, ObjectBuilder, seal};
+use ::tier::{ManifestName, ObjectBuilder, seal_twice};
 use bytes::Bytes;
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierManifest, TierObject, TierPointer};
 use storage::{AbortedTransaction, Export, ExportError, Offer};
@@ -14,6 +14,7 @@ use store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::leader::{Leader, on_disk};
+use super::start::save_replaced;
 use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
 use crate::partitions::scrub::offers::{self, Wanted};
@@ -137,6 +138,7 @@ impl Copier<'_> {
         let Leader { node, tier, folder, .. } = self.leader;
         for name in listing.newer_manifests() {
             if let Some(newer) = listing.adoption(&*tier.manifest(node, folder, &name.to_string()).await?, name) {
+                self.save_overlap(newer.end).await?;
                 self.leader.commit(&pointer.manifest, &newer).await?;
                 tracing::warn!(
                     folder = folder.as_str(),
@@ -148,6 +150,22 @@ impl Copier<'_> {
             }
         }
         Ok(false)
+    }
+
+    /// An only replica from an old directory can reach the `end` of a lost manifest with other records of the same leader epoch. It then
+    /// seems to continue the tier, and local retention deletes them. A shorter log is saved when it starts from the tier.
+    async fn save_overlap(&self, end: i64) -> Result<(), TierError> {
+        let Leader { node, tier, .. } = self.leader;
+        let Some(led) = self.leader.partition().filter(|led| led.replica.is_none()) else { return Ok(()) };
+        // The check of the backups gives all later records another leader epoch.
+        if node.published().image.cluster.tier_caretaker() == Some(node.id) && !tier.checked_backups.initialized() {
+            return Err(ExportError::Changed.into());
+        }
+        let from = self.leader.pointer().ok_or(ExportError::Changed)?.end.max(led.log.log_start_offset());
+        if from < end && end <= led.log.log_end_offset() {
+            on_disk(move || Ok(save_replaced(&led.log_dir, &led.log, from)?)).await?;
+        }
+        Ok(())
     }
 
     async fn trim(&mut self, pointer: &TierPointer, start: i64) -> Result<(), TierError> {
@@ -274,7 +292,7 @@ impl Copier<'_> {
         upload.finish().await?;
         let index =
             TierIndex { chunks, aborted: aborted.into_iter().map(abort).collect(), producers: exported.producers };
-        store.put(&folder.index_key(&object), seal(&index)).await?;
+        store.put(&folder.index_key(&object), seal_twice(&index)).await?;
         Ok((object, tier_epochs(&exported.epochs)))
     }
 
@@ -326,7 +344,7 @@ impl Copier<'_> {
         let high_watermark = self.leader.partition().map_or(manifest.high_watermark, |led| led.log.high_watermark());
         manifest =
             TierManifest { log_start_offset: start, high_watermark, time_ms: node.host.clock.now_ms(), ..manifest };
-        node.tier_store()?.put(&folder.key(name), seal(&manifest)).await?;
+        node.tier_store()?.put(&folder.key(name), seal_twice(&manifest)).await?;
         self.leader.commit(&previous.manifest, &manifests::pointer_to(&manifest, name, start)).await?;
         let replaced = (!previous.manifest.is_empty()).then(|| folder.key(&previous.manifest));
         if !self.delete([Vec::from_iter(replaced), dropped]).await {
