@@ -48,6 +48,7 @@ LONG_LAYOUTS = {
     "recovery, second loss": Layout([recovery.second_loss], [BROKER, CONTROLLER]),
     "recovery, old directory": Layout([recovery.old_directory], SINGLE),
     "recovery, old directories": Layout([recovery.old_directory], THREE),
+    "recovery, failovers": Layout([recovery.failovers], THREE),
     "lost offsets, early records": Layout([lost_offsets.early_records], SINGLE),
     "lost offsets, lake": Layout([lost_offsets.table_ahead], SINGLE),
     "recovery, default store": Layout([recovery.default_store], SINGLE),

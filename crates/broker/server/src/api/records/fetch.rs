@@ -600,6 +600,8 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
         diverging.is_none() && target.preferred_replica.is_none() && !target.is_withheld && epoch_end.is_ok();
     let max_bytes = if needs_records { bytes_max.min(left) } else { 0 };
     let offset = diverging.as_ref().map_or(offset, |diverging| diverging.end_offset);
+    // A reader beyond the end must wait for the tier's epochs. After `OFFSET_OUT_OF_RANGE`, it would skip the new records.
+    let offset = if epoch_end.is_err() { offset.min(partition.log.high_watermark()) } else { offset };
     // The first batch is always returned as a whole, so that readers with small limits make progress.
     let min_one_batch = bytes_before == 0 && needs_records;
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };

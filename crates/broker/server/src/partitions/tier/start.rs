@@ -157,7 +157,12 @@ impl TieredLog<'_> {
         }
         self.save_other_records(standing, pointer, &end.epochs)?;
         let (log, leader_epoch) = (Arc::clone(self.log), self.known.leader_epoch);
-        Ok(Some(Restart { log, offset: pointer.end, leader_epoch, producers: end.producers.clone() }))
+        let mut producers = end.producers.clone();
+        // Such a replica lacks tiered records only after a loss. A coordinator from an old copy then repeats the epochs of its producers.
+        if self.known.has_committed_records(self.node_id) {
+            producers.retain(|it| it.coordinator_epoch < 0 || it.current_txn_first_offset >= 0);
+        }
+        Ok(Some(Restart { log, offset: pointer.end, leader_epoch, producers }))
     }
 
     /// Saves the records that the tier does not have, if they may have been committed.

@@ -1,0 +1,79 @@
+"""New records take the offsets of lost ones, which the tier or a lake's table still has."""
+
+import json
+import shutil
+from pathlib import Path
+
+from tests.data.lake.lakes import Lake, summary
+from tests.harness.checks import check, same
+from tests.replication.cluster.voters import wait_for_line
+from tests.storage.tiering.recovery import restore, wait_for_backup
+from tests.storage.tiering.tiers import Directory, History
+
+
+def early_records(cluster):
+    """records that an old directory accepts without its store are saved when the newer objects replace them"""
+    node, store = cluster[1], cluster.store.path
+    counts = {History(cluster, name).add(10).wait_until_only_in_tier(): count for name, count in [("short", 20), ("long", 50), ("deleted", 20)]}
+    cluster.stop()
+    copy = shutil.copytree(node.data, Path(cluster.home, "copy"))
+    cluster.start().wait_until_in_sync()
+    for topic in counts:
+        topic.add(45).wait_until_only_in_tier()
+    topic.delete_records(55)
+    cluster.until(lambda: not topic.objects(".log"), "the objects are deleted")
+    cluster.stop()
+    shutil.rmtree(node.data)
+    copy.rename(node.data)
+    hidden = store.rename(store.with_name("hidden"))
+    store.touch()
+    cluster.start().wait_until_in_sync()
+    # The uploads stop if the tier ends inside a batch.
+    early = {topic: topic.send(cluster.producer(**{"batch.num.messages": 1}), count) for topic, count in counts.items()}
+    cluster.kill()
+    store.unlink()
+    hidden.rename(store)
+    cluster.start()
+    for topic, records in early.items():
+        def is_saved():
+            saved = b"".join(path.read_bytes() for path in node.data.glob(f"{topic.name}-0*/*.saved"))
+            return all(value in saved for value in records.values())
+        same(min(records), 10)
+        cluster.until(is_saved, f"the early records of {topic.name} are saved")
+    wait_for_line(node, "for each .saved file")
+    cluster.until(lambda: node.log.read_text().count("the store was ahead") >= len(early), "the leaders commit the newest manifests")
+    for topic, records in early.items():
+        topic.expected = records | topic.expected
+        topic.add(10).wait_until_only_in_tier().check_records(55 if topic.name == "deleted" else 0)
+
+
+def truncated_offsets(lake, topic):
+    return json.loads(summary(lake.complete(topic.name))["yeoul.progress"]).get("truncated-offsets")
+
+
+def table_ahead(cluster):
+    """a table that is ahead of its restored topic gets each new record, and counts the lost offsets"""
+    counts = {History(cluster, f"{place}{count}", configs={"yeoul.table.enable": "true"}).add(20): count
+              for place in ("local", "tiered") for count in (10, 30, 50)}
+    for topic in counts:
+        topic.wait_until_only_in_tier()
+    wait_for_backup(cluster, ends={topic.name: 20 for topic in counts})
+    cluster.stop()
+    backup = Directory(cluster.home, "backup")
+    shutil.copytree(cluster.store.path, backup.path, dirs_exist_ok=True)
+    cluster.start().wait_until_in_sync()
+    with Lake(cluster[1]) as lake:
+        for topic in counts:
+            lake.complete(topic.add(30).name)
+    cluster.lose_all_disks()
+    restore(cluster, backup)
+    for topic, count in counts.items():
+        topic.keep_local().add(count) if topic.name.startswith("local") else topic.add(count).wait_until_only_in_tier()
+    with Lake(cluster[1]) as lake:
+        found = {}
+        for topic in counts:
+            cluster.until(lambda: truncated_offsets(lake, topic), f"the lake notices the loss in {topic.name}")
+            rows = lake.duckdb().execute(f"select count(*), count(distinct n) from lake.topics.{topic.name}").fetchone()
+            found[topic.name] = (*rows, truncated_offsets(lake, topic))
+        same(found, {topic.name: (topic.count, topic.count, 30) for topic in counts})
+        check("keeps the rows of the 30 lost offsets" in lake.log.read_text(), lake.last_words())
