@@ -63,8 +63,11 @@ const FILES: &[&str] = &[
 const OWN_FILES: &[&str] = &["erasure", "tier"];
 
 fn generate(schemas: &Path) -> String {
-    let files: Vec<(&str, Vec<Message>)> =
-        FILES.iter().chain(OWN_FILES).map(|name| (*name, schema::parse(&read(schemas, &format!("{name}.txt"))))).collect();
+    let files: Vec<(&str, Vec<Message>)> = FILES
+        .iter()
+        .chain(OWN_FILES)
+        .map(|name| (*name, schema::parse(&read(schemas, &format!("{name}.txt")))))
+        .collect();
     let modules: String = files.iter().map(|(_, messages)| messages::modules(messages)).collect();
     let enums = ENUMS.iter().map(|(file, kind, name, doc, suffix)| {
         let joins = |known: &str| OWN_FILES.contains(&known) && ["messages", "metadata-records"].contains(file);

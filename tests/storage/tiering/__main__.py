@@ -50,6 +50,7 @@ LONG_LAYOUTS = {
     "recovery, old directories": Layout([recovery.old_directory], THREE),
     "recovery, failovers": Layout([recovery.failovers], THREE),
     "lost offsets, early records": Layout([lost_offsets.early_records], SINGLE),
+    "lost offsets, early replicas": Layout([lost_offsets.early_records], THREE),
     "lost offsets, lake": Layout([lost_offsets.table_ahead], SINGLE),
     "recovery, default store": Layout([recovery.default_store], SINGLE),
     "recovery, way back": Layout([recovery.way_back], [BROKER, BROKER, CONTROLLER]),

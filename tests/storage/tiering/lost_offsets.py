@@ -6,25 +6,25 @@ from pathlib import Path
 
 from tests.data.lake.lakes import Lake, summary
 from tests.harness.checks import check, same
-from tests.replication.cluster.voters import wait_for_line
 from tests.storage.tiering.recovery import restore, wait_for_backup
 from tests.storage.tiering.tiers import Directory, History
 
 
 def early_records(cluster):
     """records that an old directory accepts without its store are saved when the newer objects replace them"""
-    node, store = cluster[1], cluster.store.path
+    store = cluster.store.path
     counts = {History(cluster, name).add(10).wait_until_only_in_tier(): count for name, count in [("short", 20), ("long", 50), ("deleted", 20)]}
     cluster.stop()
-    copy = shutil.copytree(node.data, Path(cluster.home, "copy"))
+    copies = {node.data: shutil.copytree(node.data, Path(cluster.home, f"copy-{node.id}")) for node in cluster.nodes}
     cluster.start().wait_until_in_sync()
     for topic in counts:
         topic.add(45).wait_until_only_in_tier()
     topic.delete_records(55)
     cluster.until(lambda: not topic.objects(".log"), "the objects are deleted")
     cluster.stop()
-    shutil.rmtree(node.data)
-    copy.rename(node.data)
+    for data, copy in copies.items():
+        shutil.rmtree(data)
+        copy.rename(data)
     hidden = store.rename(store.with_name("hidden"))
     store.touch()
     cluster.start().wait_until_in_sync()
@@ -36,12 +36,12 @@ def early_records(cluster):
     cluster.start()
     for topic, records in early.items():
         def is_saved():
-            saved = b"".join(path.read_bytes() for path in node.data.glob(f"{topic.name}-0*/*.saved"))
+            saved = b"".join(path.read_bytes() for data in copies for path in data.glob(f"{topic.name}-0*/*.saved"))
             return all(value in saved for value in records.values())
         same(min(records), 10)
         cluster.until(is_saved, f"the early records of {topic.name} are saved")
-    wait_for_line(node, "for each .saved file")
-    cluster.until(lambda: node.log.read_text().count("the store was ahead") >= len(early), "the leaders commit the newest manifests")
+    for line in ("for each .saved file", "the store was ahead"):
+        cluster.until(lambda: sum(node.log.read_text().count(line) for node in cluster.nodes) >= len(early), f"each leader logs: {line}")
     for topic, records in early.items():
         topic.expected = records | topic.expected
         topic.add(10).wait_until_only_in_tier().check_records(55 if topic.name == "deleted" else 0)

@@ -4,6 +4,7 @@ import shutil
 
 from tests.harness.bad_disks import flip_middle_byte
 from tests.harness.checks import check, same
+from tests.harness.clusters import error_of
 from tests.replication.cluster.transactions import RawProducer
 from tests.replication.cluster.voters import expect_exit, wait_for_line, yeoul
 from tests.storage.tiering.tiers import LATEST_TIERED, History
@@ -28,7 +29,7 @@ def lose_changes(cluster, topic, folder):
 def wait_for_adoption(cluster, topic):
     # The request fails while the leader starts from the tier.
     fields = {"replica_id": -1, "topics": [{"name": topic.name, "partitions": [{"timestamp": LATEST_TIERED}]}]}
-    cluster.until(lambda: cluster[1].ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]["offset"] == max(topic.expected, default=-1),
+    cluster.until(lambda: topic.leader().ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]["offset"] == max(topic.expected, default=-1),
                   "the leader commits the newest manifest")
 
 
@@ -55,14 +56,20 @@ def recovered_quorum(cluster):
     for name in ("recovery-point", "replication"):
         (cluster[1].data / f"{name}-offset-checkpoint").unlink(missing_ok=True)
     expect_exit(yeoul("storage", "recover-quorum", "--config", cluster[1].write_properties(), "--execute"), 0, "only voter")
+    backups = set(cluster.store.path.glob("*/backup/*"))
     check_continues(cluster, topic)
+    cluster.until(lambda: set(cluster.store.path.glob("*/backup/*")) > backups, "a second backup leaves the lost one alone")
 
 
 def damaged_manifest(cluster):
-    """the uploads continue when the records of a damaged manifest are deleted"""
+    """a manifest survives a flipped byte, and the uploads continue when the records of a destroyed one are deleted"""
     topic = History(cluster, "flipped").add().wait_until_only_in_tier().wait_until_no_garbage()
     cluster.kill()
     flip_middle_byte(cluster.store.path / topic.objects(".manifest")[0])
+    cluster.start()
+    topic.check_records()
+    cluster.kill()
+    (cluster.store.path / topic.objects(".manifest")[0]).write_bytes(b"destroyed")
     wait_for_line(cluster.start()[1], "`yeoul delete-records` skips it, but also deletes all older records")
     topic.add().delete_records(200)
     topic.wait_until_only_in_tier().check_records(200).wait_until_no_garbage()
@@ -112,7 +119,14 @@ def lose_segment(path):
 
 def lost_segment(cluster):
     """the loss of the only copy of a segment costs no tiered record, and uploads continue"""
-    topic, lost = with_waiting_segments(cluster, "lost", lose_segment)
+    store, hidden = cluster.store.path, cluster.store.path.with_name("hidden")
+    topic, lost = with_waiting_segments(cluster, "lost", lambda path: lose_segment(path) or store.rename(hidden) and store.touch())
+    # Without the store, the gap stays open. A search must not skip it.
+    fields = {"replica_id": -1, "topics": [{"name": topic.name, "partitions": [{"timestamp": 1 << 50}]}]}
+    cluster.until(lambda: error_of(cluster[1].ask("ListOffsets", 9, fields)["topics"][0]["partitions"][0]) == "OFFSET_NOT_AVAILABLE",
+                  "the search fails")
+    store.unlink()
+    hidden.rename(store)
     topic.configure(RESUMED)
     topic.expected = {offset: value for offset, value in topic.expected.items() if offset not in lost}
     topic.wait_until_only_in_tier().check_records()

@@ -1,6 +1,6 @@
 //! A directory as a store.
 //!
-//! A network file system can hang for ever. So each call has a thread of its own: it takes none of the runtime's blocking threads, and the
+//! A network file system can hang for ever. So each call has its own thread: it takes none of the runtime's blocking threads, and the
 //! process can exit without it.
 
 use std::collections::BTreeSet;

@@ -2,9 +2,10 @@
 
 use config::{BrokerConfig, Overrides, describe_topic, validate_topic_configs};
 use metadata::{Image, Partition, ProducerIds};
+use protocol::messages::commit_tier_request::NewestBackup;
 use protocol::messages::{
-    MetadataRecord, PartitionRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition,
-    TierIdRecord, TierPointerRecord, TierTopicRecord, TopicRecord,
+    CommitTierResponse, MetadataRecord, PartitionRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse,
+    RestoredPartition, TierIdRecord, TierPointerRecord, TierTopicRecord, TopicRecord,
 };
 use protocol::{ErrorCode, Uuid};
 
@@ -16,7 +17,7 @@ use crate::{Context, Decision, Refusal, coordinator_topics, erasures, tiers};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
 pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
-/// A single node elects itself at most once for each start.
+/// More elections than a partition is likely to have after a copy of the directories.
 const LOST_ELECTIONS_MAX: i32 = 1000;
 /// Higher numbers would leave no room for new ones.
 const ID_OR_OFFSET_MAX: i64 = i64::MAX / 2;
@@ -70,12 +71,39 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
     }
 }
 
-/// Separates a node that has started from an old copy of its directory from its lost changes, which the store still has.
+/// The active controller's log.
+#[derive(Clone, Copy, Debug)]
+pub struct MetadataLog {
+    /// The offset after its last record.
+    pub end_offset: i64,
+    /// The current epoch.
+    pub epoch: i32,
+    /// Its epoch at the last offset of the backup. `None` if a snapshot has replaced that record.
+    pub epoch_at_backup: Option<i32>,
+    /// Whether the request comes from the process of the only voter.
+    pub is_own_request: bool,
+}
+
+/// Separates a cluster from the changes that only its store still has: after a start from old directories, or a recovery of the quorum.
+///
+/// A broker asks before its first backup. The number of backup folders differs for each start from the same copy.
 ///
 /// A new tier id gives the backups their own folder. New leader epochs tell new records from the lost ones in the pieces, and new
-/// producer ids keep them from passing for duplicates. The store's number of `backup_folders` differs for each start from the same copy.
-pub fn leave_lost_changes(context: &mut Context<'_>, backup_folders: usize) -> Decision<()> {
-    let (image, steps) = (context.image, i32::from(backup_folders as u16));
+/// producer ids keep them from passing for duplicates even with a wrong clock.
+pub fn leave_lost_changes(
+    context: &mut Context<'_>,
+    backup: &NewestBackup,
+    log: MetadataLog,
+) -> Decision<CommitTierResponse> {
+    let (image, steps) = (context.image, i32::from(backup.backup_folders));
+    // Each start of a single node has a new epoch, and only that node writes its backups.
+    let is_single = log.is_own_request && image.cluster.brokers().count() == 1;
+    let is_lost = backup.end_offset > log.end_offset
+        || log.epoch_at_backup.is_some_and(|epoch| epoch != backup.epoch)
+        || backup.epoch > log.epoch - i32::from(is_single);
+    if !is_lost || image.tiers.id() != Some(backup.tier_id) {
+        return Decision::unchanged(CommitTierResponse::default());
+    }
     let lost_ids = RESTORED_PRODUCER_ID_STEP * i64::from(steps);
     let mut records =
         prepare(context, image.producer_ids.next_producer_id.saturating_add(lost_ids)).unwrap_or_default();
@@ -87,7 +115,7 @@ pub fn leave_lost_changes(context: &mut Context<'_>, backup_folders: usize) -> D
         }
     }
     records.push(TierIdRecord { tier_id: context.random_uuid() }.into());
-    Decision { records, reply: () }
+    Decision { records, reply: CommitTierResponse::default() }
 }
 
 fn invalid<T>(message: &str) -> Result<T, Refusal> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use client::{ClientError, REPORT_CLIENT_ID};
 use controller::{Context, Decision};
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use protocol::messages::{CommitTierRequest, ConfirmErasureRequest, DescribeQuorumRequest};
+use protocol::messages::{CommitTierRequest, CommitTierResponse, ConfirmErasureRequest, DescribeQuorumRequest};
 use protocol::{ApiKey, ErrorCode, Request, Struct};
 use quorum::{Leadership, QuorumError, VoterStatus};
 use tokio::time::timeout;
@@ -106,11 +106,28 @@ impl Node {
     /// This broker may apply the change after the response. After an error, the change may still be committed.
     pub(crate) async fn commit_tier(&self, request: CommitTierRequest) -> Result<(), ErrorCode> {
         let request = CommitTierRequest { broker_id: self.id, broker_epoch: self.epoch(), ..request };
-        let decided = self.change_or_ask(&request, |context| controller::commit_tier(context.image, &request));
+        let decided = self.change_or_ask(&request, |context| self.decide_tier(context, &request));
         match ErrorCode::from(decided.await.map_err(|error| error.code())?.error_code) {
             ErrorCode::None => Ok(()),
             error => Err(error),
         }
+    }
+
+    /// Decides CommitTier on the active controller.
+    pub(crate) fn decide_tier(
+        &self,
+        context: &mut Context<'_>,
+        request: &CommitTierRequest,
+    ) -> Decision<CommitTierResponse> {
+        let Some(backup) = &request.newest_backup else { return controller::commit_tier(context.image, request) };
+        let (log, end) = (self.quorum.log(), backup.end_offset);
+        let own = controller::MetadataLog {
+            end_offset: log.log_end_offset(),
+            epoch: self.quorum.leader_epoch(),
+            epoch_at_backup: log.listed_epoch(end.saturating_sub(1)).filter(|_| end > log.log_start_offset()),
+            is_own_request: self.quorum.is_only_voter() && request.broker_id == self.id,
+        };
+        controller::leave_lost_changes(context, backup, own)
     }
 
     /// Sends a request to the controller listener of the active controller. This broker may apply the change after the response.

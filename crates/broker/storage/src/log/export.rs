@@ -48,7 +48,7 @@ pub struct Export {
     epochs: Vec<EpochStart>,
 }
 
-/// What belongs to the batches of an export.
+/// The state of the log at the end of an export.
 #[derive(Debug)]
 pub struct Exported {
     /// The offset after the last batch. It is below the requested end if compaction has left a gap there.

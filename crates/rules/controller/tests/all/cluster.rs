@@ -90,13 +90,13 @@ fn each_block_of_producer_ids_follows_the_previous_one() {
     let mut cluster = TestCluster::new(1, &[]);
     let request = |broker_epoch| AllocateProducerIdsRequest { broker_id: 1, broker_epoch };
     for start in [0, 1000, 2000] {
-        let reply = cluster.run(|context| allocate_producer_ids(context.image, &request(10)));
+        let reply = cluster.run(|context| allocate_producer_ids(context.image, &request(10), 1));
         assert_eq!((reply.error_code, reply.producer_id_start, reply.producer_id_len), (0, start, 1000));
     }
-    let stale = cluster.run(|context| allocate_producer_ids(context.image, &request(9)));
+    let stale = cluster.run(|context| allocate_producer_ids(context.image, &request(9), 1));
     assert_eq!(ErrorCode::from(stale.error_code), ErrorCode::StaleBrokerEpoch);
     cluster.apply(&[ProducerIdsRecord { next_producer_id: i64::MAX - 10, ..Default::default() }.into()]);
-    assert_eq!(cluster.run(|context| allocate_producer_ids(context.image, &request(10))).error_code, -1);
+    assert_eq!(cluster.run(|context| allocate_producer_ids(context.image, &request(10), 1)).error_code, -1);
 }
 
 fn registration(incarnation: u8) -> BrokerRegistrationRequest {

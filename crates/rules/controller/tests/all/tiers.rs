@@ -2,6 +2,7 @@
 
 use controller::*;
 use metadata::{Loader, ResourceType, TIER_STORE, TIER_VERSION};
+use protocol::messages::commit_tier_request::NewestBackup;
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::register_broker_record::BrokerFeature;
 use protocol::messages::update_features_request::FeatureUpdateKey;
@@ -228,8 +229,8 @@ fn only_a_backup_that_the_log_contradicts_begins_a_second_one() {
         (6, 90, Some(7), true),
         (8, 10, None, true),
     ] {
-        let (mut cluster, pointer) = (tiered(), TierPointer { last_epoch, end, ..Default::default() });
-        let request = CommitTierRequest { topic_id: Uuid([9; 16]), generation: 1, pointer, ..Default::default() };
+        let mut cluster = tiered();
+        let request = NewestBackup { tier_id: Uuid([9; 16]), epoch: last_epoch, end_offset: end, backup_folders: 1 };
         let log = MetadataLog { end_offset: 100, epoch: 7, epoch_at_backup, is_own_request: true };
         for _ in 0..2 {
             cluster.run(|context| leave_lost_changes(context, &request, log));

@@ -4,7 +4,7 @@
 //! 2. `partition` copies the objects of each partition, and `pieces` joins its newest records. Then one request creates the topic.
 //! 3. When the leaders answer, the groups get their offsets. The ACLs come last, because they can lock this command out.
 //!
-//! Each step leaves a receipt in the new store, so that a repetition undoes nothing that has happened since.
+//! Each step leaves a receipt in the new store, so that a repetition keeps all later changes.
 
 mod partition;
 mod pieces;

@@ -20,7 +20,7 @@ fn commit<R: Message + Send + Sync + 'static>(
     broker: &Arc<Broker>,
     call: Call,
     rejection: fn(i16) -> R,
-    decide: impl FnOnce(&Context<'_>) -> Decision<R> + Send + 'static,
+    decide: impl FnOnce(&mut Context<'_>) -> Decision<R> + Send + 'static,
 ) -> Started {
     let broker = Arc::clone(broker);
     call.working(async move {
@@ -52,14 +52,16 @@ impl Handle for AssignReplicasToDirsRequest {
 impl Handle for AllocateProducerIdsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let rejection = |error_code| AllocateProducerIdsResponse { error_code, ..Default::default() };
-        commit(broker, call, rejection, move |context| controller::allocate_producer_ids(context.image, &self))
+        let now_ms = broker.node.host.clock.now_ms();
+        commit(broker, call, rejection, move |context| controller::allocate_producer_ids(context.image, &self, now_ms))
     }
 }
 
 impl Handle for CommitTierRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let rejection = |error_code| CommitTierResponse { error_code };
-        commit(broker, call, rejection, move |context| controller::commit_tier(context.image, &self))
+        let node = Arc::clone(&broker.node);
+        commit(broker, call, rejection, move |context| node.decide_tier(context, &self))
     }
 }
 

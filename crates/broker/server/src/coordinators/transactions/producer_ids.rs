@@ -40,8 +40,10 @@ impl ProducerIds {
 
 async fn allocate(broker: &Broker) -> Result<std::ops::Range<i64>, ErrorCode> {
     let request = AllocateProducerIdsRequest { broker_id: broker.node.id, broker_epoch: broker.node.epoch() };
-    let block =
-        broker.node.change_or_ask(&request, |context| controller::allocate_producer_ids(context.image, &request));
+    let now_ms = broker.node.host.clock.now_ms();
+    let block = broker
+        .node
+        .change_or_ask(&request, |context| controller::allocate_producer_ids(context.image, &request, now_ms));
     match block.await {
         Ok(block) if block.error_code == ErrorCode::None.code() => {
             Ok(block.producer_id_start..block.producer_id_start.saturating_add(block.producer_id_len.into()))

@@ -6,6 +6,8 @@ use std::time::Duration;
 use ::tier::backup::{self, BackupName, Subject};
 use ::tier::{Folder, seal};
 use metadata::Image;
+use protocol::messages::CommitTierRequest;
+use protocol::messages::commit_tier_request::NewestBackup;
 use store::StoreError;
 use tokio::time::{Instant, sleep};
 
@@ -41,8 +43,9 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
 
 /// Does nothing without tiered topics. Reports its error.
 pub(super) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), StoreError> {
-    let Some(known) = folder(node, &node.published().image) else { return Ok(()) };
-    let checked = tier.checked_backups.get_or_try_init(|| leave_lost_changes(node, &known)).await;
+    let seen = node.published();
+    let Some(known) = folder(node, &seen.image) else { return Ok(()) };
+    let checked = tier.checked_backups.get_or_try_init(|| leave_lost_changes(node, &seen.image, &known)).await;
     checked.inspect_err(|error| tier.report(node, &known, &error.clone().into()))?;
     let committed = node.published();
     let Some(folder) = folder(node, &committed.image) else { return Ok(()) };
@@ -57,22 +60,26 @@ pub(super) async fn store_metadata(node: &Node, tier: &Tier) -> Result<(), Store
     Ok(())
 }
 
-/// Each start of a single node has a new epoch, and nobody else writes its backups. So a later backup proves that its directory is old.
-async fn leave_lost_changes(node: &Node, folder: &Folder) -> Result<(), StoreError> {
-    if !node.quorum.is_only_voter() || node.published().image.cluster.brokers().count() > 1 {
-        return Ok(());
+/// Shows the newest backup to the controller. Only its log is sure to have every committed change, so lag never passes for a loss.
+async fn leave_lost_changes(node: &Node, image: &Image, folder: &Folder) -> Result<(), StoreError> {
+    let store = node.tier_store()?;
+    let names = store.list(folder.as_str()).await?.into_iter().filter_map(|file| BackupName::parse(&file.key));
+    let Some(newest) = names.filter(|name| name.subject == Subject::Metadata).max() else { return Ok(()) };
+    let newest_backup = Some(NewestBackup {
+        tier_id: image.tiers.id().unwrap_or_default(),
+        backup_folders: store.folders(&format!("{}/backup", node.cluster_id)).await?.len() as u16,
+        epoch: newest.epoch,
+        end_offset: newest.offset,
+    });
+    let request = CommitTierRequest { newest_backup, ..Default::default() };
+    if node.commit_tier(request).await.is_err() || node.catch_up().await.is_err() {
+        return Err(StoreError::Failed("the backup waits for the controller. Check `yeoul status`".into()));
     }
-    let _ = node.quorum.leadership().wait_for(|it| it.is_active).await;
-    let (store, epoch, offset) = (node.tier_store()?, node.quorum.leadership().get().epoch, node.quorum.image().offset);
-    let is_lost = |name: BackupName| name.subject == Subject::Metadata && (name.epoch >= epoch || name.offset > offset);
-    if store.list(folder.as_str()).await?.iter().filter_map(|file| BackupName::parse(&file.key)).any(is_lost) {
-        let folders = store.folders(&format!("{}/backup", node.cluster_id)).await?.len();
-        let changed = node.change(|context, _| controller::leave_lost_changes(context, folders)).await;
-        changed.map_err(|error| StoreError::Failed(error.to_string()))?;
+    if node.published().image.tiers.id() != image.tiers.id() {
         tracing::warn!(
             backup = folder.as_str(),
-            "this node's data is older than its backup in the store, so it begins a second backup. To get the newer topics and \
-             records back, keep the producers away, and run `yeoul storage restore` for an empty node"
+            "the cluster's data is older than its backup in the store, so it begins a second backup. To get the newer topics and \
+             records back, keep the producers away, and run `yeoul storage restore` for an empty cluster"
         );
     }
     Ok(())

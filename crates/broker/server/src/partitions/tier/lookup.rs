@@ -99,6 +99,10 @@ impl TierReader<'_> {
             _ => return Ok(local),
         };
         let offsets = tier.pointer.start..partition.log.log_start_offset();
+        // Another replica can have the records between the tier and this log.
+        if partition.tier().is_some_and(|newest| newest.pointer.end < offsets.end) {
+            return Err(ErrorCode::OffsetNotAvailable);
+        }
         // The log has yet to follow a new start of the pointer.
         if from_ms.is_some() && local.is_some_and(|local| local.offset < offsets.start) {
             return Err(ErrorCode::OffsetNotAvailable);

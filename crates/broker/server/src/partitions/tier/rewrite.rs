@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ::tier::erasure::{affected_chunks, affected_objects, without};
 use ::tier::pieces::PieceName;
-use ::tier::{FormatError, ObjectBuilder, ObjectName, seal, unseal, verify_chunk};
+use ::tier::{FormatError, ObjectBuilder, ObjectName, seal, seal_twice, unseal, verify_chunk};
 use bytes::Bytes;
 use protocol::messages::{TierChunk, TierIndex, TierObject, TierPiece};
 use protocol::records::ErasedRecords;
@@ -118,7 +118,7 @@ impl Leader {
         }
         upload.finish().await?;
         let (copy, chunks) = builder.finish(old.end_offset);
-        store.put(&self.folder.index_key(&copy), seal(&TierIndex { chunks, ..TierIndex::clone(&index) })).await?;
+        store.put(&self.folder.index_key(&copy), seal_twice(&TierIndex { chunks, ..TierIndex::clone(&index) })).await?;
         Ok(TierObject { max_timestamp: old.max_timestamp, ..copy })
     }
 

@@ -20,7 +20,7 @@ use crate::log_dirs::directories::OpenDirectory;
 use crate::partitions::Tiered;
 use crate::partitions::replication::{PartitionId, complete_truncation};
 
-/// What the publisher has learned from the store.
+/// The publisher's results from the store.
 pub(crate) struct Starts {
     tier: Arc<Tier>,
     /// The folders in which this process has seen a committed manifest.
@@ -176,7 +176,7 @@ impl TieredLog<'_> {
         let own = tier_epochs(&log.epochs());
         let offset = match standing {
             // A node that starts from an old directory repeats the lost leader epochs, so equal ones prove nothing.
-            _ if self.known.replicas.len() == 1 => Some(start),
+            _ if self.known.has_committed_records(self.node_id) => Some(start),
             Standing::Contradicts => first_difference(epochs, &own, start..pointer.end).or(Some(start)),
             _ => first_difference(epochs, &own, start..log.high_watermark()),
         };

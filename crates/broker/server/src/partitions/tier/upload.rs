@@ -28,7 +28,7 @@ pub(super) struct Copier<'a> {
 }
 
 enum Operation {
-    /// Begins with a sweep of its own, so that the receipt shows each error.
+    /// Begins with its own sweep, so that the receipt shows each error.
     Erase,
     Sweep,
     /// Drops the objects below an offset.
@@ -152,17 +152,19 @@ impl Copier<'_> {
         Ok(false)
     }
 
-    /// An only replica from an old directory can reach the `end` of a lost manifest with other records of the same leader epoch. It then
+    /// A leader from an old directory can reach the `end` of a lost manifest with other records of the same leader epoch. It then
     /// seems to continue the tier, and local retention deletes them. A shorter log is saved when it starts from the tier.
     async fn save_overlap(&self, end: i64) -> Result<(), TierError> {
         let Leader { node, tier, .. } = self.leader;
-        let Some(led) = self.leader.partition().filter(|led| led.replica.is_none()) else { return Ok(()) };
+        let Some(led) = self.leader.partition() else { return Ok(()) };
         // The check of the backups gives all later records another leader epoch.
         if node.published().image.cluster.tier_caretaker() == Some(node.id) && !tier.checked_backups.initialized() {
             return Err(ExportError::Changed.into());
         }
         let from = self.leader.pointer().ok_or(ExportError::Changed)?.end.max(led.log.log_start_offset());
         if from < end && end <= led.log.log_end_offset() {
+            // A former leader also finds newer manifests. This commit changes nothing, but fences it.
+            self.leader.commit("", &TierPointer::default()).await?;
             on_disk(move || Ok(save_replaced(&led.log_dir, &led.log, from)?)).await?;
         }
         Ok(())

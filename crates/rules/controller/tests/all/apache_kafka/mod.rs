@@ -83,7 +83,7 @@ fn request(
         "BrokerHeartbeat" => compare(words, |request| active.heartbeat(context, request, CONNECTION, arrival)),
         "UnregisterBroker" => compare(words, |request| unregister_broker(context, request)),
         "ControllerRegistration" => compare(words, |request| controller_registration(context.image, request)),
-        "AllocateProducerIds" => compare(words, |request| allocate_producer_ids(context.image, request)),
+        "AllocateProducerIds" => compare(words, |request| allocate_producer_ids(context.image, request, 1)),
         "AssignReplicasToDirs" => compare(words, |request| assign_replicas_to_dirs(context, request)),
         "AlterPartition" => compare(words, |request| alter_partition(context, request)),
         "AlterPartitionReassignments" => compare(words, |request| alter_partition_reassignments(context, request)),

@@ -1,4 +1,4 @@
-//! What a restore has brought back, and what is missing. The field names are those of the JSON output.
+//! The report of a restore: the restored ends, and the missing data. The field names are those of the JSON output.
 
 use std::collections::BTreeSet;
 use std::io::Write;
