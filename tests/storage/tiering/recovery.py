@@ -174,8 +174,7 @@ def old_directory(cluster):
     # A restore must not look into this folder.
     (cluster.store.path / "lost+found").mkdir()
     (cluster.store.path / "lost+found/backup").touch()
-    # Several brokers can miss a repeated loss: see docs/known-issues.md.
-    for count in (30, 25, 15) if len(copies) == 1 else (30, 15):
+    for count in (30, 25, 15):
         cluster.kill()
         for data, copy in copies.items():
             shutil.rmtree(data)

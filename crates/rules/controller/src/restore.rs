@@ -4,8 +4,8 @@ use config::{BrokerConfig, Overrides, describe_topic, validate_topic_configs};
 use metadata::{Image, Partition, ProducerIds};
 use protocol::messages::commit_tier_request::NewestBackup;
 use protocol::messages::{
-    CommitTierResponse, MetadataRecord, PartitionRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse,
-    RestoredPartition, TierIdRecord, TierPointerRecord, TierTopicRecord, TopicRecord,
+    CommitTierResponse, MetadataRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition,
+    TierIdRecord, TierPointerRecord, TierTopicRecord, TopicRecord,
 };
 use protocol::{ErrorCode, Uuid};
 
@@ -109,9 +109,8 @@ pub fn leave_lost_changes(
         prepare(context, image.producer_ids.next_producer_id.saturating_add(lost_ids)).unwrap_or_default();
     for topic in image.tiers.topics().filter_map(|(topic_id, _)| image.topics.by_id(topic_id)) {
         for (number, old) in topic.partitions() {
-            let (leader_epoch, partition_epoch) =
-                (old.leader_epoch.saturating_add(LOST_ELECTIONS_MAX * steps), old.partition_epoch.saturating_add(1));
-            records.push(PartitionRecord { leader_epoch, partition_epoch, ..old.to_record(topic.id, number) }.into());
+            let leader_epoch = old.leader_epoch.saturating_add(LOST_ELECTIONS_MAX * steps);
+            records.push(tiers::with_leader_epoch(old.to_record(topic.id, number), leader_epoch));
         }
     }
     records.push(TierIdRecord { tier_id: context.random_uuid() }.into());

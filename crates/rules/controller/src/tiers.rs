@@ -6,7 +6,7 @@ use config::keys::topic::{CLEANUP_POLICY, REMOTE_LOG_DELETE_ON_DISABLE, REMOTE_S
 use config::keys::{Key, OfTopic, ValueType};
 use metadata::{Image, TIER_VERSION};
 use protocol::messages::{
-    CommitTierRequest, CommitTierResponse, ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionChangeRecord,
+    CommitTierRequest, CommitTierResponse, ConfigRecord, FeatureLevelRecord, MetadataRecord, PartitionRecord,
     TierDeletionRecord, TierIdRecord, TierPointer, TierPointerRecord, TierTopicRecord,
 };
 use protocol::{ErrorCode, Uuid};
@@ -16,6 +16,8 @@ use crate::{Context, Decision, RECORDS_MAX, Refusal, coordinator_topics, update_
 
 /// A folder is deleted again after this time, because an upload can complete after the first deletion.
 const LATE_UPLOAD_MS: i64 = 3_600_000;
+/// A higher leader epoch would leave no room for elections.
+const TIERED_EPOCH_MAX: i32 = i32::MAX / 2;
 const MANIFEST_NAME_BYTES_MAX: usize = 255;
 
 fn invalid<T>(message: impl Into<String>) -> Result<T, Refusal> {
@@ -160,15 +162,18 @@ fn commit_pointer(image: &Image, request: &CommitTierRequest) -> Result<Vec<Meta
     let old = image.tiers.pointer(topic_id, partition);
     let pointer = next_pointer(old.unwrap_or(&TierPointer::default()), request)?;
     // Metadata from a backup can be older than the tier. New records need a leader epoch above those of the tier.
-    let new_epochs = match usize::try_from(pointer.last_epoch.saturating_sub(state.leader_epoch)) {
-        Ok(RECORDS_MAX..) => return Err(ErrorCode::UnknownLeaderEpoch),
-        Ok(lost @ 1..) => lost + 1,
-        _ => 0,
+    let election = match pointer.last_epoch {
+        known if known <= state.leader_epoch => None,
+        TIERED_EPOCH_MAX.. => return Err(ErrorCode::UnknownLeaderEpoch),
+        lost => Some(with_leader_epoch(state.to_record(topic_id, partition), lost + 1)),
     };
-    let election =
-        PartitionChangeRecord { topic_id, partition_id: partition, leader: request.broker_id, ..Default::default() };
     let record = (old != Some(&pointer)).then(|| TierPointerRecord { topic_id, partition, pointer }.into());
-    Ok(std::iter::repeat_n(election.into(), new_epochs).chain(record).collect())
+    Ok(election.into_iter().chain(record).collect())
+}
+
+/// Replaces a partition, because a change record raises the leader epoch only by one.
+pub(crate) fn with_leader_epoch(old: PartitionRecord, leader_epoch: i32) -> MetadataRecord {
+    PartitionRecord { leader_epoch, partition_epoch: old.partition_epoch.saturating_add(1), ..old }.into()
 }
 
 fn next_pointer(old: &TierPointer, request: &CommitTierRequest) -> Result<TierPointer, ErrorCode> {
