@@ -8,7 +8,7 @@ const WRITE_CPU: f64 = 1.7;
 const READ_CPU: f64 = 0.26;
 const TLS_WRITE_AND_READ_CPU: (f64, f64) = (0.8, 0.5);
 /// From `bench/tiering.py`, for S3 without TLS.
-const UPLOAD_CPU: f64 = 1.0;
+const UPLOAD_CPU: f64 = 1.5;
 /// A leader uploads each record in a piece for the restore, and again in its segment.
 const UPLOADS_PER_BYTE: f64 = 2.0;
 /// The size of a piece, and of a part of a segment's upload.
