@@ -138,8 +138,12 @@ impl Copier<'_> {
         let Leader { node, tier, folder, .. } = self.leader;
         for name in listing.newer_manifests() {
             if let Some(newer) = listing.adoption(&*tier.manifest(node, folder, &name.to_string()).await?, name) {
-                self.save_overlap(newer.end).await?;
+                let is_saved = self.save_overlap(pointer.end, newer.end).await?;
                 self.leader.commit(&pointer.manifest, &newer).await?;
+                // The log can reach the new end during the commit.
+                if !is_saved {
+                    self.save_overlap(pointer.end, newer.end).await?;
+                }
                 tracing::warn!(
                     folder = folder.as_str(),
                     end = pointer.end,
@@ -154,20 +158,22 @@ impl Copier<'_> {
 
     /// A leader from an old directory can reach the `end` of a lost manifest with other records of the same leader epoch. It then
     /// seems to continue the tier, and local retention deletes them. A shorter log is saved when it starts from the tier.
-    async fn save_overlap(&self, end: i64) -> Result<(), TierError> {
+    /// Returns whether it has saved records.
+    async fn save_overlap(&self, old_end: i64, end: i64) -> Result<bool, TierError> {
         let Leader { node, tier, .. } = self.leader;
-        let Some(led) = self.leader.partition() else { return Ok(()) };
+        let Some(led) = self.leader.partition() else { return Ok(false) };
         // The check of the backups gives all later records another leader epoch.
         if node.published().image.cluster.tier_caretaker() == Some(node.id) && !tier.checked_backups.initialized() {
             return Err(ExportError::Changed.into());
         }
-        let from = self.leader.pointer().ok_or(ExportError::Changed)?.end.max(led.log.log_start_offset());
-        if from < end && end <= led.log.log_end_offset() {
+        let from = old_end.max(led.log.log_start_offset());
+        let overlaps = from < end && end <= led.log.log_end_offset();
+        if overlaps {
             // A former leader also finds newer manifests. This commit changes nothing, but fences it.
             self.leader.commit("", &TierPointer::default()).await?;
             on_disk(move || Ok(save_replaced(&led.log_dir, &led.log, from)?)).await?;
         }
-        Ok(())
+        Ok(overlaps)
     }
 
     async fn trim(&mut self, pointer: &TierPointer, start: i64) -> Result<(), TierError> {
