@@ -131,6 +131,8 @@ class Conventions:
                 line = re.sub(r" --dry-run| --command-config \S+", "", self.example(path)) + f" --command-config {file}"
                 if path == ("plan",):  # its first example needs no cluster
                     line += " --bootstrap-server localhost:9092"
+                if path == ("storage", "download"):  # only the check asks a cluster
+                    line = line.replace("--config server.properties", "--check --bootstrap-server localhost:9092")
                 # `sql` looks for DuckDB first, which is in the Python environment.
                 line = f"PATH={Path(sys.executable).parent}:$PATH; {line}"
                 done = subprocess.run(["bash", "-c", f"yeoul() {{ '{yeoul_binary()}' \"$@\"; }}; {line}"], cwd=home, capture_output=True,
@@ -227,9 +229,9 @@ OF_TRANSACTIONS = {f"transactions {command}" for command in ("list", "describe",
 # `tests/run quickstart` reads the JSON of `local-cluster status`, and `tests/run cluster` that of `rebalance` and `scrub`.
 # `group_kinds.py` reads the JSON of `share-groups` and `streams-groups`. `tests/run sql` reads that of `sql`.
 # `tests/run migration` reads the JSON of `migrate check`, and `tests/run console` that of `plan` and `status`.
-# The checks of erasures read the JSON of `erase` and `lake drop`.
+# The checks of erasures read the JSON of `erase` and `lake drop`, and `tests/run tiering` that of `storage restore` and `download`.
 ELSEWHERE = {"lake drop", "sql", "lag", "status", "share-groups", "streams-groups", "acls", "cache", "plan", "delegation-tokens", "rebalance", "migrate check",
-             "local-cluster status", "scrub", "erase", *OF_TRANSACTIONS}
+             "local-cluster status", "scrub", "erase", "storage restore", "storage download", *OF_TRANSACTIONS}
 # Fields that the calls of this file do not print. They can be missing.
 ELSEWHERE_FIELDS = {"configs": {"entity", "quotas", "credentials", "mechanism", "iterations"},
                     # `tests/run lag` checks the growth of topics, skips and reservations.

@@ -212,7 +212,8 @@ def default_store(cluster):
     history.configure(READ_ONLY)
     cluster[1].stop()
     shutil.copytree(cluster.store.path, cluster[1].data / "yeoul.tier")
-    cluster.yeoul("storage", "download", "--data", cluster[1].data)
+    (row,) = json.loads(cluster.yeoul("storage", "download", "--data", cluster[1].data, "--output", "json").stdout)
+    same(set(row), {"topic", "partition", "startOffset", "downloadedBytes"})
     cluster.start()
     same(history.check_records().offset(EARLIEST_LOCAL), 0)
 
