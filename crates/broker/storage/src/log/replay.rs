@@ -31,7 +31,7 @@ pub(crate) struct Replay {
     /// Truncated batches. The segments may still contain them.
     truncated: Vec<BatchHeader>,
     /// All records below this offset were flushed in segments.
-    pub(super) flushed_end: i64,
+    pub(crate) flushed_end: i64,
     /// The last leader epoch in which the broker is known to have appended records as the leader, since the last truncation.
     pub(super) led_epoch: Option<i32>,
 }

@@ -285,7 +285,7 @@ impl LogDir {
             entries = list()?;
         }
         let known_id = self.load_topic_id(&dir, &partition, &opening.replays)?;
-        let (topic_id, replay) = opening.replays.take(&partition, known_id);
+        let (topic_id, mut replay) = opening.replays.take(&partition, known_id);
         if replay.deleted {
             opening.report.deleted_logs += 1;
             return self.rename_and_remove(&dir, Duration::ZERO);
@@ -300,6 +300,8 @@ impl LogDir {
         if !dir.ends_with(name) && is_unused(&entries) {
             // A new copy can start above 0, and a crash can separate its recovery point from its log start offset.
             recovery_point = recovery_point.min(log_start);
+            // Before a first batch that follows a gap, the journal notes that start as the flushed end.
+            replay.flushed_end = replay.flushed_end.min(log_start);
         }
         // Only another replica can restore missing segments.
         let is_served = dir.ends_with(name) && topic_id != Uuid::METADATA_TOPIC_ID;

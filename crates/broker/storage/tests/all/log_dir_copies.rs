@@ -332,3 +332,15 @@ fn an_empty_copy_whose_start_offset_is_not_stored_has_lost_no_records() {
     disk.remove_file(&Path::new(DIR).join("log-start-offset-checkpoint")).unwrap();
     assert_eq!(support::open(&disk, 2).unwrap().0.future_logs()[0].log_end_offset(), 52);
 }
+
+#[sim::test]
+fn a_new_copy_that_begins_with_a_gap_has_lost_no_records() {
+    let disk = SimDisk::new();
+    let (dir, _) = support::open(&disk, 1).unwrap();
+    let future = dir.create_future_log(&id("t", 0), small_segments(), 51).unwrap();
+    let builder = BatchBuilder::new(53, Compression::None).leader_epoch(3);
+    future.append_copy(&builder.append(NOW_MS, None, None, &[]).build()).unwrap().wait().unwrap();
+    disk.kill();
+    drop((dir, future));
+    assert_eq!(support::open(&disk, 2).unwrap().0.future_logs()[0].log_end_offset(), 54);
+}
