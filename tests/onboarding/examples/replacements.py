@@ -5,6 +5,7 @@ import re
 # (pattern, replacement, reason)
 REPLACEMENTS = [
     (r"^packaging/install$", "true", "the program is built already"),
+    (r"^sudo install yeoul .*", "true", "the program is on the PATH already"),
     (r"^cargo test --workspace$", "true", "it is the suite `cargo`"),
     (r"^cargo run --", "yeoul", "the program is built already"),
     (r"^python3 -m venv \.venv$", "ln -s {venv} .venv", "the suites have an environment with the same packages"),

@@ -52,8 +52,8 @@ class Packages:
                 wait_until(lambda: systemd.recv(100).strip() == b"STOPPING=1", STOP_SECONDS_MAX, "the broker reports that it stops")
 
     def archive(self, folder):
-        """Builds an archive with packaging/release, and returns its path."""
-        run(REPOSITORY / "packaging" / "release", yeoul_binary(), self.home / folder)
+        """Builds an archive with packaging/archive, and returns its path."""
+        run(REPOSITORY / "packaging" / "archive", yeoul_binary(), self.home / folder)
         (path,) = (self.home / folder).glob("*.tar.gz")
         return path
 

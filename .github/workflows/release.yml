@@ -1,0 +1,74 @@
+# Builds and publishes a release when a tag such as v0.1.0 is pushed. See docs/releasing.md.
+name: release
+on:
+  push:
+    tags: ["v[0-9]*"]
+permissions:
+  contents: read
+defaults:
+  run:
+    shell: bash
+env:
+  TAG: ${{ github.ref_name }}
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 150
+    # The programs must not need a newer C library than the images have. Buildah needs the privileges for its mounts.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    env:
+      BUILDAH_ISOLATION: chroot
+      STORAGE_DRIVER: vfs
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          IMAGE=ghcr.io/${GITHUB_REPOSITORY,,} packaging/release
+      - name: Keep the chart of one architecture
+        if: runner.arch != 'X64'
+        run: rm target/package/*.tgz*
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ${{ runner.arch }}
+          path: target/package
+
+  publish:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          merge-multiple: true
+      - run: sha256sum --check ./*.sha256
+      - name: Push each image, with both architectures under one tag
+        run: |
+          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          for suffix in "" -minimal; do
+            buildah manifest create "list$suffix"
+            for file in *-image"$suffix".tar.gz; do buildah manifest add "list$suffix" "docker-archive:$file"; done
+            buildah manifest push --all --format v2s2 "list$suffix" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:${TAG#v}$suffix"
+          done
+      - name: Push the chart
+        run: |
+          helm registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          helm push ./*.tgz "oci://ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
+      - name: Create the release
+        run: |
+          gh release create "$TAG" ./* --repo "$GITHUB_REPOSITORY" --verify-tag \
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/CHANGELOG.md)."
