@@ -1,0 +1,57 @@
+{{- /* Refuses values that cannot work or that endanger records. Helm renders the last file name first. */}}
+{{- $name := include "yeoul.name" . }}
+{{- $brokers := int .Values.brokers }}
+{{- $auth := .Values.auth }}
+
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,49}$" $name) }}
+{{- fail (printf "The name %s must start with a letter, and have at most 50 lowercase letters, digits and hyphens. Set fullnameOverride." $name) }}
+{{- end }}
+{{- if and (eq (int .Values.controllers) 5) (gt $brokers 1) (lt $brokers 5) }}
+{{- fail "Five controllers need at least five brokers. Raise brokers, or set controllers=3." }}
+{{- end }}
+{{- range list "node.id" "broker.id" "process.roles" "controller.quorum.voters" "controller.quorum.bootstrap.servers" "controller.listener.names"
+  "log.dir" "log.dirs" "metadata.log.dir" "listeners" "advertised.listeners" "yeoul.http.listener" "yeoul.http.ssl.enable" }}
+{{- if hasKey $.Values.settings . }}
+{{- fail (printf "The volumes, services and probes depend on the chart's value of %s. Remove it from settings." .) }}
+{{- end }}
+{{- end }}
+{{- if and .Values.zones.racks (lt (len .Values.zones.racks) $brokers) }}
+{{- fail "Each broker needs a rack. Complete zones.racks." }}
+{{- end }}
+{{- if and $auth.users (not $auth.secretName) }}
+{{- fail "The users in auth.users need passwords. Set auth.secretName." }}
+{{- end }}
+{{- with .Values.metrics.serviceMonitor }}
+{{- if and .enabled $auth.secretName (not .secretName) }}
+{{- fail "Prometheus needs a login for the metrics. Set metrics.serviceMonitor.secretName." }}
+{{- end }}
+{{- end }}
+
+{{- with .Values.external }}
+{{- if and .type (not $auth.secretName) (not $auth.allowAnonymous) }}
+{{- fail "With external.type, everybody who reaches the port could read and delete all topics. Set auth.secretName, or auth.allowAnonymous=true." }}
+{{- end }}
+{{- $hasBalancers := eq .type "LoadBalancer" }}
+{{- if and .type (or .hosts $hasBalancers $.Values.tls.secretName) (lt (len ($hasBalancers | ternary (uniq .hosts) .hosts)) $brokers) }}
+{{- fail "Each broker must tell clients its own address. List a name for each broker in external.hosts." }}
+{{- end }}
+{{- end }}
+
+{{- /* The remaining rules compare with the installed cluster, which `helm template` cannot see. */}}
+{{- with (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-identity")).data }}
+{{- if or (ne .CLUSTER_ID (include "yeoul.clusterId" $)) (ne .KAFKA_CONTROLLER_QUORUM_VOTERS (include "yeoul.voters" $)) }}
+{{- fail (printf (print "The volumes belong to the cluster %s with the voters %s, and a change can lose records. "
+  "Restore brokers, controllers and clusterId, or install under another name. To delete all records and start again, uninstall the release and run: "
+  "kubectl -n %s delete pvc,configmap -l app.kubernetes.io/name=yeoul,app.kubernetes.io/instance=%s")
+  .CLUSTER_ID .KAFKA_CONTROLLER_QUORUM_VOTERS $.Release.Namespace $.Release.Name) }}
+{{- end }}
+{{- end }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "yeoul/brokers" 0 | int }}
+{{- if and (eq $brokers 2) (gt $installed 2) }}
+{{- fail "Broker 2 would become a witness, which keeps no records. Keep at least three brokers." }}
+{{- end }}
+{{- range untilStep $brokers $installed 1 }}
+{{- if not (has (toString .) (toStrings $.Values.drainedBrokers)) }}
+{{- fail (printf "Broker %d can still have replicas. Run `yeoul rebalance --drain %d --execute`, and then add %d to drainedBrokers." . . .) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,104 @@
+# docs/kubernetes.md explains these values.
+
+# 1 is a single node. 2 adds a third pod, the witness. From 3 on, each partition has three replicas.
+brokers: 3
+# The first 3 or 5 pods also vote as controllers. You cannot change this later. A single node ignores it.
+controllers: 3
+# Before you lower `brokers`, move the replicas away from the last brokers, and list their IDs here.
+drainedBrokers: []
+# By default, the ID follows from the namespace and the name. You cannot change it later.
+clusterId: ""
+clusterDomain: cluster.local
+# The name of the service and of the pods. By default, it follows from the name of the release.
+fullnameOverride: ""
+
+image:
+  repository: yeoul
+  # By default, the version of the chart.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Settings of all nodes, as in server.properties. For example: {log.retention.hours: 72}
+settings: {}
+
+persistence:
+  size: 20Gi
+  # By default, the default class of Kubernetes.
+  storageClass: ""
+
+# A node sizes its buffers by the memory limit.
+resources:
+  requests: {cpu: 250m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+tls:
+  # A secret with tls.key, tls.crt and ca.crt. All ports then use TLS.
+  secretName: ""
+
+auth:
+  # A secret with the passwords `admin` and `node`. It turns on logins, ACLs and the console.
+  secretName: ""
+  # Further users. The secret has the password of each under its name.
+  users: []
+  # Clients of the Kafka ports need no login and have all permissions. The nodes and the console still use the secret.
+  allowAnonymous: false
+
+# Clients outside of Kubernetes. Each broker gets its own service.
+external:
+  # NodePort or LoadBalancer.
+  type: ""
+  # The name or address of each broker. With NodePort, the default is the address of the pod's machine.
+  hosts: []
+  # With NodePort, broker N has this port plus N. Load balancers use 9094.
+  firstNodePort: 30092
+  annotations: {}
+  loadBalancerSourceRanges: []
+
+zones:
+  # A pod waits rather than unbalance the zones. The machines then need the label topology.kubernetes.io/zone.
+  required: false
+  # The rack of each broker. From Kubernetes 1.35 on, the default is the zone of the pod.
+  racks: []
+
+schemaRegistry:
+  enabled: true
+
+metrics:
+  # Needs the Prometheus operator.
+  serviceMonitor:
+    enabled: false
+    labels: {}
+    # With logins: a secret with the keys `username` and `password`.
+    secretName: ""
+
+# Only the pods of this cluster can reach the ports for controllers and replication.
+networkPolicy:
+  enabled: true
+  # The peers that can reach the other ports, in the format of a NetworkPolicy. By default, all.
+  clients: []
+
+# The pause between two restarts. The other pods can have the old address in their DNS cache for this time.
+minReadySeconds: 30
+# The pods mount their volumes but start no node, so that you can run `yeoul storage` in them.
+maintenance: false
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+serviceAccountName: ""
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+affinity: {}
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
