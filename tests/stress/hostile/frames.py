@@ -16,7 +16,7 @@ from pathlib import Path
 
 from tests.harness.batch import batch, produce_body, record, varint
 from tests.harness.broker import Broker, default_kind, frame, lists_a_broker, receive
-from tests.harness.checks import check
+from tests.harness.checks import check, same, wait_until
 from tests.harness.wire import Connection
 from tests.stress.hostile.connections import (
     Bounded, Crowded, OfAddresses, deaf, for_brokers, half_open, new_topic, of_addresses, of_requests, unfinished)
@@ -229,6 +229,15 @@ def long_patterns(broker):
     check_alive(broker)
 
 
+def old_client(broker):
+    """The client id has a line break, a terminal's escape sequence, and almost the maximum length."""
+    client_id = b"meter\nforged\x1b[2J" + b"x" * 30_000
+    content = struct.pack(">hhih", FETCH, 3, 1, len(client_id)) + client_id
+    same(outcome(broker.port, struct.pack(">i", len(content)) + content), "closed")
+    (line,) = wait_until(lambda: [line for line in broker.log.read_text().splitlines() if "forged" in line], 30, "the log names the client")
+    check("'meter" in line and "kafka_version" in line and line.isprintable() and len(line) < 1_000, f"the log has {line!r}")
+
+
 def create_topic(broker):
     """Creates the topic with one partition."""
     with socket.create_connection(("127.0.0.1", broker.port), timeout=ANSWER_SECONDS) as connection:
@@ -282,6 +291,8 @@ def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-hostile-") as home:
         with Broker(Path(home) / "one") as broker:
             if suite.step("create the topic", create_topic, broker):
+                if broker.kind == "yeoul":  # before the other cases reach the rate limit of the log
+                    suite.step("the log names a client with a too old version, and the remedy", old_client, broker)
                 for title, action, *arguments in checks():
                     if broker.kind == "yeoul" or title not in FLAWS_OF_KAFKA:
                         suite.step(title, action, broker, *arguments)

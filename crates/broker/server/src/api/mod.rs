@@ -579,7 +579,7 @@ impl Requests {
         }
         match call.key {
             ApiKey::API_VERSIONS => Ok(Started::Done(api_versions::unsupported(&self.broker, &call))),
-            key => Err(CloseReason(format!("version {} of {key} is not supported", call.version))),
+            key => Err(api_versions::close_reason(key, call.version, row.versions(&self.broker), &call.client_id)),
         }
     }
 }

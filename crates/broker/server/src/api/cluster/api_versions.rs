@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use protocol::{ApiKey, DecodeError, ErrorCode, Message, Reader};
+use protocol::{ApiKey, DecodeError, ErrorCode, Message, Reader, VersionRange};
 
 use crate::Broker;
 use crate::api::{Call, Handle, Row, inspect, report, rows_on};
-use crate::network::{Done, Software, Started};
+use crate::network::{CloseReason, Done, Software, Started};
 
 /// The first version with the name and version of the client software.
 const SOFTWARE_SINCE: i16 = 3;
 /// The limit for the stored name or version of the client software.
 const SOFTWARE_CHARS_MAX: usize = 256;
+/// The limit for a client id in the log. A client can send 32,767 bytes.
+const CLIENT_ID_CHARS_MAX: usize = 100;
 /// The first version with the cluster and node that the client expects.
 const TARGET_SINCE: i16 = 5;
 /// The first version that lists supported features whose minimum level is 0, which means disabled.
@@ -120,9 +122,40 @@ pub(in crate::api) fn unsupported(broker: &Broker, call: &Call) -> Done {
     call.respond_in(&response, 0, &[])
 }
 
+/// Explains an unsupported version of any other API. The client sees only a closed connection, so the log must name the remedy.
+pub(in crate::api) fn close_reason(key: ApiKey, version: i16, supported: VersionRange, client_id: &str) -> CloseReason {
+    let VersionRange { min, max } = supported;
+    let client_id: String = client_id.chars().take(CLIENT_ID_CHARS_MAX).flat_map(char::escape_debug).collect();
+    let remedy = if version < min {
+        "upgrade the client, or set its Kafka version to 2.1.0 or later (kafka_version in Telegraf's consumer, Config.Version in Sarama)"
+    } else {
+        "upgrade the broker, or set an older Kafka version in the client"
+    };
+    CloseReason(format!(
+        "the client '{client_id}' sent version {version} of {key}, but the broker supports {min} to {max}: {remedy}"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn reason(version: i16, client_id: &str) -> String {
+        close_reason(ApiKey::FETCH, version, VersionRange { min: 4, max: 18 }, client_id).0
+    }
+
+    #[test]
+    fn the_reason_for_an_unsupported_version_names_the_client_and_the_side_that_is_too_old() {
+        let old = reason(3, "metrics");
+        assert!(old.contains("'metrics' sent version 3") && old.contains("4 to 18: upgrade the client"), "{old}");
+        assert!(reason(19, "metrics").contains("upgrade the broker"));
+    }
+
+    #[test]
+    fn a_client_id_can_neither_forge_nor_flood_the_log() {
+        assert!(reason(3, "a'\n\x1b").contains(r"'a\'\n\u{1b}'"));
+        assert_eq!(reason(3, &"여".repeat(10_000)).matches('여').count(), CLIENT_ID_CHARS_MAX);
+    }
 
     #[test]
     fn software_names_consist_of_letters_digits_dots_and_hyphens() {
