@@ -1,21 +1,37 @@
 # docker build -t yeoul .
 # docker run -p 9092:9092 -v yeoul:/data yeoul
+# docs/containers.md describes the image.
 FROM rust:1.95-bookworm AS build
 WORKDIR /yeoul
 COPY . .
-RUN cargo build --profile archive --locked -p yeoul
-RUN install -D --strip target/archive/yeoul /image/yeoul && mkdir /image/data
+RUN cargo build --profile archive --locked -p yeoul && cargo build --profile archive --locked -p yeoul-lake
+RUN install -D --strip -t /programs target/archive/yeoul target/archive/yeoul-lake
 
-# Only the C library, certificates and a user without privileges: no shell and no package manager.
-FROM gcr.io/distroless/cc-debian12:nonroot
-COPY --from=build /image/yeoul /usr/local/bin/yeoul
-COPY --from=build --chown=nonroot:nonroot /image/data /data
-VOLUME /data
+# `--build-context programs=DIR` takes programs that are built already.
+FROM scratch AS programs
+COPY --from=build /programs /
+
+# SQL needs DuckDB. Its makers publish the native program in a Python package, for both architectures.
+FROM python:3.13-slim-bookworm AS duckdb
+RUN pip install --no-deps --only-binary :all: --target /packages duckdb-cli==1.5.5
+
+# The health checks of many Compose files call `nc` or `curl`.
+FROM debian:bookworm-slim AS system
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl libstdc++6 netcat-openbsd && rm -r /var/lib/apt/lists/*
+
+FROM system
+COPY --from=duckdb --chmod=755 /packages/duckdb_cli/duckdb /usr/local/bin/
+COPY --from=programs /yeoul /yeoul-lake /usr/local/bin/
+COPY --chmod=755 packaging/image /usr/local/lib/yeoul
+RUN /usr/local/lib/yeoul/setup
+# The user of apache/kafka and confluentinc/cp-kafka, so that their volumes stay writable.
+USER 1000:1000
+# There is no VOLUME, because it would add an anonymous volume beside the volume of the user.
 EXPOSE 9092
-HEALTHCHECK --interval=10s --start-period=30s CMD ["yeoul", "cluster", "cluster-id", "--bootstrap-server", "127.0.0.1:9092"]
-ENTRYPOINT ["yeoul"]
-# Environment variables are settings, as in Apache Kafka's image. Clients of other machines need their own address of the broker in
-# KAFKA_ADVERTISED_LISTENERS. The defaults have their own prefix, so that they never replace a setting of the user.
-ENV YEOUL_DEFAULT_LISTENERS=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093 \
+# The defaults have their own prefix, so that they never replace a setting of the user.
+ENV YEOUL_CONTAINER=true \
+    YEOUL_DEFAULT_LISTENERS=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093 \
     YEOUL_DEFAULT_ADVERTISED_LISTENERS=PLAINTEXT://localhost:9092
+HEALTHCHECK --interval=5s --timeout=10s --start-period=120s CMD ["yeoul", "health"]
+ENTRYPOINT ["/usr/local/lib/yeoul/entrypoint"]
 CMD ["server", "--data", "/data", "--environment"]

@@ -15,7 +15,7 @@ const SECTIONS: [(&str, &str); 7] = [
     ("Data commands", "lake cache get-offsets delete-records erase transactions log-dirs scrub dump-log storage"),
     (
         "Cluster commands",
-        "local-cluster plan migrate wait rebalance reassign-partitions leader-election cluster metadata-quorum features \
+        "local-cluster plan migrate health wait rebalance reassign-partitions leader-election cluster metadata-quorum features \
          broker-api-versions client-metrics",
     ),
     ("Security commands", "security acls delegation-tokens"),

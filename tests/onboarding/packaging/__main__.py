@@ -12,7 +12,8 @@ from pathlib import Path
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, free_ports, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.suite import Suite
-from tests.onboarding.packaging.image import Container, Image, run
+from tests.onboarding.packaging.image.build import run
+from tests.onboarding.packaging.image.checks import check_images
 
 UNIT = REPOSITORY / "packaging" / "yeoul.service"
 # `systemd-analyze security` rates a service from 0 (best) to 100.
@@ -77,24 +78,6 @@ class Packages:
         (first,) = (self.home / "first").glob("*.tar.gz")
         check(first.read_bytes() == self.archive("second").read_bytes(), "a second archive differs from the first")
 
-    def image(self):
-        """The image's default command must serve on the exposed port, pass the health check, and stop cleanly."""
-        image = Image(self.home)
-        config = image.build()
-        check(config["User"] not in ("", "0", "root"), "the image runs as root")
-        check(list(config["Volumes"]) == ["/data"] and list(config["ExposedPorts"]) == ["9092/tcp"], f"the image declares {config}")
-        port, controller_port = free_ports(2)
-
-        def here(words):
-            return [word.replace("9092", str(port)).replace("9093", str(controller_port)) for word in words]
-
-        variables = [variable for variable in config["Env"] if variable.startswith("YEOUL_DEFAULT_")]
-        with Container(image, here(config["Entrypoint"] + config["Cmd"]), here(variables)) as container:
-            wait_until(lambda: lists_a_broker(port), START_SECONDS_MAX, "the broker in the container responds")
-            container.call(here(config["Healthcheck"]["Test"][1:]))
-            code = container.stop()
-            check(code == 0, f"the container exited with {code}")
-
 
 def main():
     suite = Suite("packaging")
@@ -108,7 +91,7 @@ def main():
         suite.step("messages to an abstract socket", packages.notify, f"@{home}")
         suite.step("the release archive", packages.release)
         suite.nightly_step("a second archive has the same bytes", packages.reproduce)
-        suite.step("the image", packages.image)
+        check_images(suite, packages.home)  # last, because it leaves the network
     return suite.end()
 
 

@@ -62,8 +62,8 @@ def variables(home):
 
 
 def two_listeners(home):
-    """The example of docs/running.md: each listener must advertise its own address."""
-    page = (REPOSITORY / "docs" / "running.md").read_text()
+    """The example of examples/compose: each listener must advertise its own address."""
+    page = (REPOSITORY / "examples" / "compose" / "one-node.yaml").read_text().replace("19092", "29092")
     settings = dict(re.findall(r"^ +(KAFKA_\w+): (.+)$", page, re.MULTILINE))
     with Server(home / "two", "--environment", **settings) as server:
         server.said("can connect to")

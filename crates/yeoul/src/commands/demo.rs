@@ -3,6 +3,7 @@
 //! The broker and its clients run in a single process, so nothing outlives it. The clients use the Kafka protocol like any other.
 
 mod directory;
+mod login;
 mod members;
 mod shop;
 mod trade;
@@ -28,11 +29,13 @@ use yeoul_tools::connection::{DEFAULT_BROKER, block_on};
 use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::progress::waiting;
 
+use super::health::HealthSocket;
 use super::running_brokers::running_brokers;
 use super::server::{format_standalone, program, read_config, stop_within};
 use crate::stop_signals::StopSignals;
 use config::shell_word;
 use directory::Directory;
+use login::Login;
 use trade::Trade;
 
 const EXAMPLES: &str = "\
@@ -96,13 +99,14 @@ pub fn run(args: &DemoArgs, loggers: Loggers) -> Result<(), Failure> {
         let mut signals = StopSignals::listen()?;
         let host = Host::real();
         let directory = Directory::create(&std::env::temp_dir(), &*host.random)?;
-        let server = start(args, directory.path(), host.clone(), loggers).await?;
+        let login = Login::in_container(&host);
+        let server = start(args, directory.path(), login.as_ref(), host.clone(), loggers).await?;
         let ended = on_own_runtime(async {
             tokio::select! {
                 _ = signals.next() => Ok(()),
                 () = output_closed() => Ok(()),
                 reason = server.failed() => Err(Failure::Failed(reason)),
-                Err(failure) = play(args.port, &server, directory.path(), &host) => Err(failure),
+                Err(failure) = play(args.port, &server, directory.path(), login, &host) => Err(failure),
             }
         });
         if let Err(reason) = stop_within(STOP_MAX, server.stop()).await {
@@ -120,7 +124,13 @@ fn on_own_runtime(clients: impl Future<Output = Result<(), Failure>>) -> Result<
     })
 }
 
-async fn start(args: &DemoArgs, data: &Path, host: Host, loggers: Loggers) -> Result<Server, Failure> {
+async fn start(
+    args: &DemoArgs,
+    data: &Path,
+    login: Option<&Login>,
+    host: Host,
+    loggers: Loggers,
+) -> Result<Server, Failure> {
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
     let console_port = args.port.checked_add(CONSOLE_PORT_DISTANCE).filter(is_free).unwrap_or(0);
     let mut properties = args.settings();
@@ -129,6 +139,9 @@ async fn start(args: &DemoArgs, data: &Path, host: Host, loggers: Loggers) -> Re
     properties.set("yeoul.http.listener", format!("127.0.0.1:{console_port}"));
     let registry_port = Some(super::server::REGISTRY_PORT).filter(is_free).unwrap_or(0);
     properties.set("yeoul.registry.listener", format!("127.0.0.1:{registry_port}"));
+    if let Some(login) = login {
+        login.open_to_host(&mut properties, args.port);
+    }
     let (config, _) = read_config(&properties).map_err(Failure::Failed)?;
     format_standalone(&host, &config, None).map_err(Failure::Failed)?;
     let options = ServerOptions {
@@ -150,25 +163,42 @@ fn explain(error: &StartError) -> Failure {
 }
 
 /// Opens the shop, greets the user, and keeps the shop running.
-async fn play(port: u16, server: &Server, data: &Path, host: &Host) -> Result<Infallible, Failure> {
+async fn play(
+    port: u16,
+    server: &Server,
+    data: &Path,
+    login: Option<Login>,
+    host: &Host,
+) -> Result<Infallible, Failure> {
+    let health = HealthSocket::open();
     let address = format!("127.0.0.1:{port}");
     let console =
         server.console_url().ok_or_else(|| Failure::failed("the console lost its port. Start the demo again"))?;
     let trade = waiting("writing the orders of the last hour".to_owned(), Trade::open(&address, host)).await?;
     members::start(&address, &trade.layouts());
-    spawn_local(look_at(console.clone()));
+    spawn_local(look_at(console.clone(), login.clone()));
+    let console = format!("{console}{}", login.as_ref().map(Login::line).unwrap_or_default());
+    let enter = if login.is_some() { login::ENTER } else { "" };
     let has_duckdb = sql::program::find().is_some();
-    io::stdout()
-        .write_all(greeting(&program(), &address, &console, server.registry_url(), data, has_duckdb).as_bytes())?;
-    Ok(trade.run().await)
+    let text = greeting(&program(), enter, &address, &console, server.registry_url(), data, has_duckdb);
+    io::stdout().write_all(text.as_bytes())?;
+    tokio::select! {
+        never = trade.run() => Ok(never),
+        never = health.serve(server) => Ok(never),
+    }
 }
 
 /// Makes the console measure often, so that the first visitor finds charts and causes.
-async fn look_at(console: String) {
+async fn look_at(console: String, login: Option<Login>) {
     let Some(url) = Url::parse(&format!("{console}/api/v1/problems")) else { return };
+    let endpoint = Endpoint::new(url);
     sleep(FIRST_LOOK_AFTER).await;
     loop {
-        if let Err(error) = Endpoint::new(url.clone()).get().await {
+        let answer = match &login {
+            Some(login) => endpoint.get_as(&login.authorization().into()).await,
+            None => endpoint.get().await,
+        };
+        if let Err(error) = answer {
             tracing::debug!(%error, "the console does not answer");
         }
         sleep(LOOK_INTERVAL).await;
@@ -192,6 +222,7 @@ async fn output_closed() {
 
 fn greeting(
     program: &str,
+    enter: &str,
     address: &str,
     console: &str,
     registry: Option<String>,
@@ -215,7 +246,7 @@ fn greeting(
          \x20 invoices     is stuck\n\
          \x20 shipping     is shared by two applications, by mistake\n\
          \n\
-         Try in another terminal:\n\
+         Try in another terminal{enter}:\n\
          \x20 {program} consume{broker} --topic orders --max-messages 5\n\
          \x20 {program} lag{broker}\n\
          \x20 {program} {third}\n\
@@ -237,7 +268,7 @@ mod tests {
 
     #[test]
     fn the_commands_name_another_port_and_need_no_missing_program() {
-        let text = |address, has_duckdb| greeting("/my tools/yeoul", address, "", None, Path::new(""), has_duckdb);
+        let text = |address, has_duckdb| greeting("/my tools/yeoul", "", address, "", None, Path::new(""), has_duckdb);
         assert_eq!(text("127.0.0.1:9192", true).matches(" --bootstrap-server 127.0.0.1:9192").count(), 3);
         assert!(text(DEFAULT_BROKER, true).contains("  '/my tools/yeoul' sql 'select "));
         assert!(!text(DEFAULT_BROKER, false).contains(" sql "));

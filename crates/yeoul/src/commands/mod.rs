@@ -4,6 +4,7 @@ mod cache;
 mod completion;
 mod demo;
 mod erase;
+mod health;
 mod install_tools;
 mod lag;
 mod lake;
@@ -58,6 +59,8 @@ pub enum Command {
     Wait(migrate::WaitArgs),
     /// Show the nodes and the problems of a cluster, with their causes and remedies
     Status(status::StatusArgs),
+    /// Check that the node in this container is ready
+    Health(health::HealthArgs),
     /// Query topics with SQL, in DuckDB
     Sql(sql::SqlArgs),
     /// Show how much of each partition is in memory, and where consumers read
@@ -100,6 +103,7 @@ impl Command {
             Command::Rebalance(args) => rebalance::run(&args),
             Command::Migrate(args) => migrate::run(&args),
             Command::Status(args) => status::run(&args),
+            Command::Health(_) => health::run(),
             Command::Scrub(args) => scrub::run(&args),
             Command::Erase(args) => erase::run(&args),
             Command::Lag(args) => lag::run(&args),

@@ -2,6 +2,7 @@
 
 mod arenas;
 mod background;
+pub mod container;
 pub mod default_tier;
 mod environment;
 mod exposure;
@@ -32,6 +33,7 @@ use yeoul_tools::terminal::failure::Failure;
 use yeoul_tools::terminal::json_log::is_json;
 
 pub use self::arenas::limit_arenas;
+use super::health::HealthSocket;
 use super::running_brokers::{console_conflict, running_brokers};
 use crate::stop_signals::StopSignals;
 
@@ -106,6 +108,19 @@ pub struct ServerArgs {
     parent: Option<i32>,
 }
 
+impl ServerArgs {
+    /// Whether the node follows the habits of other images.
+    fn replaces_image(&self) -> bool {
+        self.environment && self.file.is_none() && container::is_inside()
+    }
+
+    /// Returns the id for new log directories. With `None`, a single node chooses one.
+    fn cluster_id(&self, config: &BrokerConfig) -> Option<String> {
+        let shared = || container::shared_cluster_id(config).filter(|_| self.replaces_image());
+        self.environment.then(environment::cluster_id).flatten().or_else(shared)
+    }
+}
+
 fn client_port(text: &str) -> Result<u16, &'static str> {
     let port = text.parse().ok().filter(|port| (1..u16::MAX).contains(port));
     port.ok_or("the port must be between 1 and 65534, because the controller uses the next port")
@@ -144,30 +159,22 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     let (config, notices) = read_config(&properties)?;
     warn_of_utf8(&properties);
     log_notices(&notices);
-    exposure::warn(&config);
-    if args.allow_missing_voters {
-        tracing::warn!(
-            hint = "remove the flag after the first start",
-            "with --allow-missing-voters, controllers that have lost their disks can start an empty cluster in place of the real one"
-        );
-    }
-    java::warn_of_variables();
-    if !args.environment {
-        environment::warn_of_unused();
-    }
+    warn_of_setup(args, &config);
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
     let has_peers =
         config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller;
     let (is_standalone, is_witness) = (args.file.is_none(), config.node.roles.witness);
-    if is_standalone && !args.replace {
-        format_standalone(&host, &config, args.environment.then(environment::cluster_id).flatten())
+    let (node_id, cluster_id) = (config.node.id, args.cluster_id(&config));
+    if (is_standalone || cluster_id.is_some()) && !args.replace {
+        format_standalone(&host, &config, cluster_id)
             .map_err(|reason| format!("{}: {reason}{}", listed(&log_dirs), denied_hint(&log_dirs)))?;
     }
     let runtime = tokio::runtime::Runtime::new().map_err(|error| format!("cannot start threads: {error}"))?;
     let served = runtime.block_on(async {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
+        let health = HealthSocket::open();
         let (server, early_signal) = start(host, config, options(args, loggers), &mut signals).await;
         let explain = |error| already_running(&error).unwrap_or_else(|| format!("{error}{}", denied_hint(&log_dirs)));
         let server = match server {
@@ -182,6 +189,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
             started => started.map_err(explain)?,
         };
         log_listeners(&server, is_witness);
+        if container::is_inside() {
+            container::announce(node_id);
+        }
         if is_standalone && !is_witness && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
@@ -200,6 +210,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
                 tracing::info!(signal, "stopping");
                 None
             }
+            never = health.serve(&server) => match never {},
             reason = server.failed() => {
                 tracing::info!("stopping");
                 Some(reason)
@@ -217,6 +228,23 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         default_tier::remove_if_empty(&log_dirs);
     }
     served
+}
+
+fn warn_of_setup(args: &ServerArgs, config: &BrokerConfig) {
+    exposure::warn(config);
+    if container::is_inside() {
+        container::volumes::warn_of_loss(config);
+    }
+    if args.allow_missing_voters {
+        tracing::warn!(
+            hint = "remove the flag after the first start",
+            "with --allow-missing-voters, controllers that have lost their disks can start an empty cluster in place of the real one"
+        );
+    }
+    java::warn_of_variables();
+    if !args.environment {
+        environment::warn_of_unused();
+    }
 }
 
 /// Starts the broker. Returns the stop signal that arrived in the meantime, if any.
@@ -361,7 +389,8 @@ pub fn settings_in(directory: &Path, args: ServerArgs) -> Option<Properties> {
 }
 
 fn properties(args: &ServerArgs) -> Result<Properties, String> {
-    let mut properties = match &args.file {
+    let mounted = args.replaces_image().then(container::mounted_file).flatten();
+    let mut properties = match args.file.as_deref().or(mounted) {
         Some(file) => read_properties(file)
             .map_err(|error| format!("{}{}", error.into_reason(), meant_command(file).unwrap_or_default()))?,
         None => Properties::new(),
@@ -377,12 +406,20 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         properties.set(YEOUL_CONSOLE_REGISTRY_URL.name, url);
     }
     if args.file.is_none() {
-        check_data(args, &properties)?;
-        let data = args.data.clone().map_or_else(default_data, Ok)?;
+        let of_image = || container::is_inside().then(|| PathBuf::from(container::DATA));
+        let data = args.data.clone().or_else(of_image).map_or_else(default_data, Ok)?;
+        if args.replaces_image() {
+            container::complete(&mut properties, &data)?;
+        } else {
+            check_data(args, &properties)?;
+        }
         if args.environment {
             add_defaults(&mut properties, &environment::defaults(args.port));
         }
         add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
+        if let Some(password) = container::console_password().filter(|_| args.replaces_image()) {
+            container::listeners::add_console(&mut properties, &password);
+        }
         if properties.text(YEOUL_REGISTRY_LISTENER).is_none() {
             properties.set(YEOUL_REGISTRY_LISTENER.name, format!("127.0.0.1:{REGISTRY_PORT}"));
         }
@@ -395,7 +432,7 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
 
 /// Fails if a setting puts the log directories outside of `--data`.
 ///
-/// The image always passes `--data`, so a variable may replace it. The data is then outside of the image's volume, which needs a warning.
+/// A variable may replace `--data`, which needs a warning.
 fn check_data(args: &ServerArgs, properties: &Properties) -> Result<(), String> {
     let setting = [LOG_DIRS, LOG_DIR].into_iter().find_map(|key| Some((key, properties.text(key)?)));
     let Some((data, (key, dirs))) = args.data.as_ref().zip(setting) else { return Ok(()) };

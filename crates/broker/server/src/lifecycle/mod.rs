@@ -124,6 +124,11 @@ impl Server {
         Some(http::url(config, &host, address.port()))
     }
 
+    /// Returns the reasons why the node is not ready, as `/health/ready` shows them. Empty if it is ready.
+    pub fn not_ready_reasons(&self) -> Vec<String> {
+        self.status.not_ready_reasons()
+    }
+
     /// Returns the cluster id.
     pub fn cluster_id(&self) -> &str {
         &self.broker.node.cluster_id

@@ -117,7 +117,12 @@ fn of_file(variable: &str, path: &Path) -> Result<String, String> {
 
 /// Returns the id with which the node formats new log directories.
 pub fn cluster_id() -> Option<String> {
-    std::env::var("CLUSTER_ID").ok().filter(|id| !id.is_empty())
+    ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"].into_iter().find_map(variable)
+}
+
+/// Returns the value of a variable, unless it is empty.
+pub fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 /// Logs one warning with all variables that would be settings in a container.

@@ -1,0 +1,59 @@
+# Three nodes, of which any one can fail:  docker compose -f three-nodes.yaml up --wait
+# Programs on the host connect to localhost:9092,localhost:9192,localhost:9292.
+# Other containers connect to broker-1:19092,broker-2:19092,broker-3:19092.
+# With YEOUL_CONSOLE_PASSWORD in your environment, the user admin can open the console at http://localhost:9095.
+name: yeoul-three-nodes
+
+# The first start needs all nodes, so no node depends on another one.
+x-node: &node
+  image: yeoul
+  stop_grace_period: 70s
+
+x-settings: &settings
+  # For your own cluster, take the output of: docker run --rm yeoul storage random-uuid
+  CLUSTER_ID: q1Sh-9_ISia_zwGINzRvyQ
+  KAFKA_PROCESS_ROLES: broker,controller
+  KAFKA_CONTROLLER_QUORUM_VOTERS: 1@broker-1:9093,2@broker-2:9093,3@broker-3:9093
+  KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
+  KAFKA_LISTENERS: HOST://:9092,CONTAINERS://:19092,CONTROLLER://:9093
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,CONTAINERS:PLAINTEXT,CONTROLLER:PLAINTEXT
+  KAFKA_INTER_BROKER_LISTENER_NAME: CONTAINERS
+  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
+  KAFKA_MIN_INSYNC_REPLICAS: 2
+  YEOUL_CONSOLE_PASSWORD:
+
+services:
+  broker-1:
+    <<: *node
+    hostname: broker-1
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9095:9095"]
+    volumes: ["broker-1:/data"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 1
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,CONTAINERS://broker-1:19092
+
+  broker-2:
+    <<: *node
+    hostname: broker-2
+    ports: ["127.0.0.1:9192:9092", "127.0.0.1:9195:9095"]
+    volumes: ["broker-2:/data"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 2
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9192,CONTAINERS://broker-2:19092
+
+  broker-3:
+    <<: *node
+    hostname: broker-3
+    ports: ["127.0.0.1:9292:9092", "127.0.0.1:9295:9095"]
+    volumes: ["broker-3:/data"]
+    environment:
+      <<: *settings
+      KAFKA_NODE_ID: 3
+      KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9292,CONTAINERS://broker-3:19092
+
+volumes:
+  broker-1:
+  broker-2:
+  broker-3:

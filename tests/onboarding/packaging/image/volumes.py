@@ -1,0 +1,77 @@
+"""The records are on the volume of the user, or the node says that they are not."""
+
+import re
+
+from tests.harness.broker import REPOSITORY, Broker
+from tests.harness.checks import check, same
+from tests.onboarding.packaging.image.build import run
+from tests.onboarding.packaging.image.clients import PORTS, read, write
+
+ANONYMOUS = "5f" * 32
+
+
+def keeps_records(project, volume, *anonymous, **service):
+    """A second container, which gets only `volume`, must have the record of the first one. Returns the first log."""
+    first = project.start(ports=PORTS, volumes=[volume, *anonymous], **service).healthy()
+    write(volume)
+    first.kill()
+    second = project.start(volumes=[volume], **service).healthy()
+    same(read(), [volume])
+    second.stop()
+    check("lost with the container" not in first.log(), first.log())
+    return first.log()
+
+
+def each_path_of_the_page_keeps_the_records(project):
+    table = (REPOSITORY / "docs" / "containers.md").read_text().partition("| volume at |")[2].partition("\n\n")[0]
+    paths = sorted(set(re.findall(r"`(/[^`]+)`", table)))
+    same(len(paths), 14)
+    for number, path in enumerate(paths):
+        keeps_records(project, f"volume-{number}:{path}")
+
+
+def an_anonymous_volume_gets_no_records(project):
+    check(not project.image.config["Volumes"], "the image creates an anonymous volume")
+    keeps_records(project, "kafka:/var/lib/kafka", f"{ANONYMOUS}:/var/lib/kafka/data")
+
+
+def a_setting_that_misses_the_volume_is_replaced_with_a_warning(project):
+    (project.volume("kafka") / "lost+found").mkdir(mode=0o700)
+    log = keeps_records(project, "kafka:/var/lib/kafka/data", environment={"KAFKA_LOG_DIRS": "/tmp/kraft-combined-logs"})
+    check("`log.dirs=/tmp/kraft-combined-logs` is on no volume" in log, log)
+
+
+def any_user_can_run_it_with_a_read_only_root(project):
+    keeps_records(project, "kafka:/data", user="1000680000", read_only=True)
+
+
+def two_volumes_need_a_choice(project):
+    volumes = ["a:/kafka", "b:/bitnami"]
+    project.start(volumes=volumes).ends(1, "KAFKA_LOG_DIRS=/bitnami/kafka/data")
+    project.start(volumes=volumes, environment={"KAFKA_LOG_DIRS": "/bitnami/kafka/data"}).healthy()
+
+
+def the_data_of_a_zookeeper_cluster_stays_untouched(project):
+    volume = project.volume("kafka")
+    (volume / "meta.properties").write_text("version=0\nbroker.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")
+    run("chown", "-R", "1000", volume)
+    project.start(volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).ends(1, "meta.properties")
+    same([file.name for file in volume.glob("[!.]*")], ["meta.properties"])
+
+
+def the_data_of_apache_kafka_is_served_as_its_owner(project):
+    volume = project.volume("kafka")
+    with Broker(project.home / "kafka", "apache-kafka", {"log.dirs": volume / "kafka" / "data", "auto.create.topics.enable": "true"}) as kafka:
+        write("old", f"127.0.0.1:{kafka.port}")
+        kafka.stop()
+    run("chown", "-R", "1001:0", volume)
+    service = {"ports": PORTS, "volumes": ["kafka:/bitnami", "empty:/data"]}
+    project.start(**service).ends(1, 'user: "1001"')
+    project.start(**service, user="1001").healthy()
+    write("new")
+    same(read(), ["old", "new"])
+
+
+CHECKS = [an_anonymous_volume_gets_no_records, a_setting_that_misses_the_volume_is_replaced_with_a_warning, two_volumes_need_a_choice,
+          the_data_of_a_zookeeper_cluster_stays_untouched]
+NIGHTLY_CHECKS = [each_path_of_the_page_keeps_the_records, any_user_can_run_it_with_a_read_only_root, the_data_of_apache_kafka_is_served_as_its_owner]
