@@ -2,30 +2,35 @@
 
     tests/run alone examples README.md     one document
     tests/run alone examples help          the examples of the commands
+    tests/run alone examples symptoms      the messages that the troubleshooting guide quotes, with NIGHTLY=1
     tests/run alone examples --page docs/questions.md      writes the printed output into the document and its translation
 """
 
 import itertools
+import re
 import sys
 import tempfile
 from contextlib import contextmanager
 
 from tests.harness.broker import default_kind
-from tests.harness.checks import Failure, check
+from tests.harness.checks import Failure, check, same
 from tests.harness.suite import Suite
-from tests.onboarding.examples.documents import blocks, check_translation, write_outputs
+from tests.onboarding.examples.documents import blocks, check_translation, quoted_messages, write_outputs
 from tests.onboarding.examples.help_texts import every_help
 from tests.onboarding.examples.replacements import GIVEN, REJECTED
 from tests.onboarding.examples.terminal import Terminal
 
+GUIDE = [f"docs/guide/{page}.md" for page in ["concepts", "topics", "production", "troubleshooting"]]
 DOCUMENTS = [
     "README.md", "docs/start.md", "docs/start.ko.md", "docs/questions.md", "docs/demo.md", "docs/cluster.md", "docs/scaling.md",
     "docs/two-brokers.md", "docs/sql.md", "docs/schemas.md", "docs/upsert.md", "docs/erasure.md", "docs/tiering.md",
-    "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
+    *GUIDE, "examples/README.md", "tests/onboarding/examples/kafka-quickstart.md"]
 # A translation has the same blocks, so they run only once.
-TRANSLATIONS = {"README.md": "README.ko.md", "docs/questions.md": "docs/questions.ko.md"}
+TRANSLATIONS = {name: name.replace(".md", ".ko.md") for name in ["README.md", "docs/questions.md", *GUIDE]}
 # A reader can begin at any section of these documents.
 WITH_INDEPENDENT_SECTIONS = ["docs/questions.md"]
+TROUBLESHOOTING = "docs/guide/troubleshooting.md"
+SYMPTOMS = "tests/onboarding/examples/symptoms.md"
 HELP = "--help"
 PAGE = "--page"
 
@@ -90,14 +95,34 @@ def follow_help(suite):
                 suite.step(" ".join(["yeoul", *text.words, HELP]), call_all, terminal, new)
 
 
+def provoke(section, messages):
+    """Causes the faults of a section of the troubleshooting guide. Each source must print the messages that the section quotes."""
+    with new_terminal() as terminal:
+        printed = "".join(terminal.run(block.commands) for block in blocks(SYMPTOMS) if block.section == section)
+    for source, message in messages:
+        lines = "\n".join(re.findall(f"^{source}: (.*)", printed, re.MULTILINE))
+        check(re.search(re.escape(message).replace("…", ".*"), lines), f"{source} did not print {message!r}, but:\n{lines}")
+    return f"{len(messages)} messages"
+
+
+def follow_symptoms(suite):
+    """Checks the messages of the troubleshooting guide. The Java client needs a JVM, so they appear only at night."""
+    quoted, translation = quoted_messages(TROUBLESHOOTING), TRANSLATIONS[TROUBLESHOOTING]
+    suite.step(f"{translation} quotes the same messages", same, list(quoted_messages(translation).values()), list(quoted.values()))
+    for section, messages in quoted.items():
+        suite.nightly_step(f"the messages of: {section}", provoke, section, messages)
+
+
 def main(words):
     suite = Suite("examples")
     if default_kind() != "yeoul":
         print("-     the documents are Yeoul's own", flush=True)
         return suite.end()
-    for name in [word for word in words if word != PAGE] or [*DOCUMENTS, "help"]:
+    for name in [word for word in words if word != PAGE] or [*DOCUMENTS, "symptoms", "help"]:
         if name == "help":
             follow_help(suite)
+        elif name == "symptoms":
+            follow_symptoms(suite)
         else:
             follow(suite, name, PAGE in words)
     return suite.end()

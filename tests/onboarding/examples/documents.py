@@ -17,6 +17,7 @@ from tests.onboarding.examples.replacements import VARYING
 BLOCK = re.compile(
     r"^```sh(?P<nightly> nightly)?\n(?P<commands>.*?)^```$(?:\n\n```text (?P<kind>output|unordered|measured)\n(?P<output>.*?)^```$)?",
     re.MULTILINE | re.DOTALL)
+MESSAGE = re.compile(r"^\| (Java|librdkafka|yeoul|broker) \| `+ ?(.+?) ?`+ \|$", re.MULTILINE)
 NUMBER = re.compile(r"-?\d[\d.,]* ?([kKMG]i?B|B|[KMG]|ms|s)?\b")
 # A client that starts between the kill of a leader and the next election warns about its retries.
 RETRY = re.compile(r"^ *WARN .*\. Retrying\s*$", re.MULTILINE)
@@ -60,6 +61,12 @@ def blocks(name):
         line = text.count("\n", 0, found.start()) + 2
         section = ["", *re.findall(r"^## (.*)", text[:found.start()], re.MULTILINE)][-1]
         yield Block(f"{name}:{line}", section, found["commands"], bool(found["nightly"]), found["kind"], found["output"])
+
+
+def quoted_messages(name):
+    """{section: [(source, message)]} from the tables of a document. In a message, `…` stands for any text."""
+    sections = (REPOSITORY / name).read_text().split("\n## ")
+    return {section.partition("\n")[0]: messages for section in sections if (messages := MESSAGE.findall(section))}
 
 
 def check_translation(name, translation):
