@@ -65,7 +65,9 @@ func idempotent(config *sarama.Config) sarama.SyncProducer {
 	config.Net.MaxOpenRequests = 1
 	config.Producer.Return.Successes = true
 	config.Producer.Compression = sarama.CompressionZSTD
-	config.Producer.Retry.Max = 600 // a minute, for the restart of the broker
+	// A send fails if either limit ends before the broker has restarted.
+	config.Producer.Retry.Max = 600
+	config.Metadata.Retry.Max = 600
 	return must(sarama.NewSyncProducer(brokers, config))
 }
 
