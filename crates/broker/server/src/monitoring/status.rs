@@ -1,10 +1,12 @@
 //! The broker state that the HTTP endpoints show, from startup to shutdown.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use host::Clock;
 use host::threads::Mutex;
+use metadata::{Index, Partition};
 use storage::LogDir;
 
 use crate::Broker;
@@ -15,6 +17,7 @@ pub(crate) struct BrokerStatus {
     stage: Mutex<Stage>,
     clock: Arc<dyn Clock>,
     started: Duration,
+    has_caught_up: AtomicBool,
     /// Cached between scrapes. The lock also makes scrapes run one at a time.
     pub(crate) next_records: tokio::sync::Mutex<NextRecords>,
 }
@@ -43,6 +46,7 @@ impl BrokerStatus {
             stage: Mutex::new(Stage::Starting),
             clock,
             started,
+            has_caught_up: AtomicBool::new(false),
             next_records: tokio::sync::Mutex::default(),
         })
     }
@@ -77,9 +81,39 @@ impl BrokerStatus {
             Stage::Serving(serving) => serving.problems(),
         }
     }
+
+    /// Returns the reasons why a rolling restart must wait for this node: it is not ready, or has not caught up since its start.
+    ///
+    /// A later lag does not count. Under overload, all brokers can lag at once, and a load balancer would then have no broker left.
+    pub(crate) fn not_caught_up_reasons(&self) -> Vec<String> {
+        let Stage::Serving(serving) = self.stage() else { return self.not_ready_reasons() };
+        let mut reasons = serving.problems();
+        if !self.has_caught_up.load(Ordering::Relaxed) {
+            reasons.extend(serving.backlog());
+            self.has_caught_up.fetch_or(reasons.is_empty(), Ordering::Relaxed);
+        }
+        reasons
+    }
+}
+
+/// Without a leader, a replica has nothing to copy. A new replica of a reassignment does not protect the partition yet.
+fn must_catch_up(partition: &Partition, node_id: i32) -> bool {
+    let is_needed = partition.replicas.contains(&node_id) && !partition.adding_replicas.contains(&node_id);
+    is_needed && partition.leader >= 0 && !partition.isr.contains(&node_id)
 }
 
 impl Serving {
+    fn backlog(&self) -> Option<String> {
+        let node = &self.broker.node;
+        if node.is_blank_controller() || node.is_observing_controller() {
+            return Some("the controller does not vote yet".into());
+        }
+        let published = node.published();
+        let replicas = published.image.topics.indexed(Index::Broker(node.id));
+        let count = replicas.filter(|(_, _, partition)| must_catch_up(partition, node.id)).count();
+        (count > 0).then(|| format!("replicas that are not in sync yet: {count}"))
+    }
+
     fn problems(&self) -> Vec<String> {
         // Health checks need no login, and the path in an error can contain the name of a topic.
         let failing = self.log_dirs.iter().filter(|dir| dir.refusal().is_some()).map(|dir| {

@@ -142,7 +142,7 @@ pub(super) fn with_host_check(routes: Router, listener_host: &str) -> Router {
 async fn check_host(State(listener_host): State<Arc<str>>, request: Request, next: Next) -> Response {
     let host = request.headers().get(header::HOST).map(|host| host.to_str().unwrap_or_default());
     // Health checks show no names, and load balancers send any host.
-    let is_health_check = matches!(request.uri().path(), "/health/live" | "/health/ready");
+    let is_health_check = matches!(request.uri().path(), "/health/live" | "/health/ready" | "/health/caught-up");
     if is_health_check || host.is_none_or(|host| is_trusted_host(host, &listener_host)) {
         return next.run(request).await;
     }

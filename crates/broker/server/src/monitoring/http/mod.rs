@@ -5,6 +5,7 @@
 //! | `/metrics` | all metrics as OpenMetrics text |
 //! | `/health/live` | 200 while the process responds |
 //! | `/health/ready` | 200 while the broker serves clients, otherwise 503 with the reasons |
+//! | `/health/caught-up` | the same, but 503 until the node votes and its replicas are in sync for the first time |
 //! | `/cache` | JSON: the location of each partition's bytes, and the sources of each reader |
 //! | all others | the console, if the program provides it |
 //!

@@ -26,6 +26,7 @@ pub(super) fn router(status: Arc<BrokerStatus>, guard: Guard) -> Router {
         .route_layer(from_fn_with_state(Arc::new(guard), admit))
         .route("/health/live", get(live))
         .route("/health/ready", get(ready))
+        .route("/health/caught-up", get(caught_up))
         .with_state(status)
 }
 
@@ -49,7 +50,14 @@ async fn live() -> Response {
 }
 
 async fn ready(State(status): State<Arc<BrokerStatus>>) -> Response {
-    let reasons = status.not_ready_reasons();
+    readiness(status.not_ready_reasons())
+}
+
+async fn caught_up(State(status): State<Arc<BrokerStatus>>) -> Response {
+    readiness(status.not_caught_up_reasons())
+}
+
+fn readiness(reasons: Vec<String>) -> Response {
     if reasons.is_empty() {
         json(StatusCode::OK, &Health { status: "ready", reasons })
     } else {

@@ -106,6 +106,7 @@ async fn a_running_broker_is_live_and_ready_and_unknown_paths_return_404() {
     let server = start_with_http(data.path(), &[]).await;
     assert_eq!(text(&server, "/health/live").await.unwrap(), "{\"status\":\"live\"}\n");
     assert_eq!(text(&server, "/health/ready").await.unwrap(), "{\"status\":\"ready\"}\n");
+    assert_eq!(text(&server, "/health/caught-up").await.unwrap(), "{\"status\":\"ready\"}\n");
     let unknown = text(&server, "/").await.unwrap_err();
     assert_eq!(unknown.to_string(), "the response has status 404 Not Found");
     server.stop().await.unwrap();
