@@ -57,7 +57,7 @@ impl Settings {
         let mut settings = Settings::without_files(lookup);
         for key in [SSL_KEYSTORE_LOCATION, SSL_TRUSTSTORE_LOCATION] {
             let Some(path) = settings.get(key) else { continue };
-            let content = read_file(path).map_err(|error| {
+            let content = read_store(path).map_err(|error| {
                 ConfigError::new(format!("cannot read {}: {error}", settings.source(key)))
                     .with_hint("check the path, and that the user of this process may read the file")
             })?;
@@ -184,6 +184,16 @@ pub(crate) fn unusable(error: rustls::Error) -> ConfigError {
 
 fn java_name(suite: &SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
+}
+
+/// Reads a file, or the key and the chain in a directory where Kubernetes has mounted a TLS secret.
+fn read_store(path: &str) -> io::Result<Secret> {
+    let key = format!("{path}/tls.key");
+    if fs::metadata(&key).is_err() {
+        return read_file(path);
+    }
+    let (key, chain) = (read_file(&key)?, read_file(&format!("{path}/tls.crt"))?);
+    Ok([key.expose(), b"\n", chain.expose()].concat().into())
 }
 
 /// Reads only regular files: AlterConfigs can name any path, and a pipe or a device would never end.

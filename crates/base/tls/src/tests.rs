@@ -310,3 +310,12 @@ fn a_damaged_certificate_causes_no_panic() {
         }
     }
 }
+
+#[test]
+fn the_directory_of_a_kubernetes_secret_is_a_key_store() {
+    let (own, dir) = (node(&authority(), &["a"]), tempfile::tempdir().unwrap());
+    std::fs::write(dir.path().join("tls.key"), own.key.expose().trim_ascii()).unwrap();
+    std::fs::write(dir.path().join("tls.crt"), &own.certificate).unwrap();
+    let settings = read(&vec![("ssl.keystore.location", dir.path().display().to_string())]).unwrap();
+    assert_eq!(identity::Identity::load(&settings).unwrap().unwrap().summary.hosts, ["a"]);
+}
