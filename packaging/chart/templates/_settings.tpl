@@ -40,6 +40,7 @@ yeoul.registry.listener=:8081
 {{- $clients := include "yeoul.clientProtocol" . }}
 {{- $nodes := include "yeoul.nodeProtocol" . -}}
 log.dirs=/data/log
+controller.quorum.voters=${env:VOTERS}
 listener.security.protocol.map=CLIENTS:{{ $clients }},EXTERNAL:{{ $clients }},NODES:{{ $nodes }},CONTROLLER:{{ $nodes }}
 inter.broker.listener.name=NODES
 controller.listener.names=CONTROLLER

@@ -10,4 +10,4 @@ metadata:
 immutable: true
 data:
   CLUSTER_ID: {{ include "yeoul.clusterId" . | quote }}
-  KAFKA_CONTROLLER_QUORUM_VOTERS: {{ include "yeoul.voters" . | quote }}
+  VOTERS: {{ include "yeoul.voters" . | quote }}

@@ -39,11 +39,11 @@
 
 {{- /* The remaining rules compare with the installed cluster, which `helm template` cannot see. */}}
 {{- with (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-identity")).data }}
-{{- if or (ne .CLUSTER_ID (include "yeoul.clusterId" $)) (ne .KAFKA_CONTROLLER_QUORUM_VOTERS (include "yeoul.voters" $)) }}
+{{- if or (ne .CLUSTER_ID (include "yeoul.clusterId" $)) (ne .VOTERS (include "yeoul.voters" $)) }}
 {{- fail (printf (print "The volumes belong to the cluster %s with the voters %s, and a change can lose records. "
   "Restore brokers, controllers and clusterId, or install under another name. To delete all records and start again, uninstall the release and run: "
   "kubectl -n %s delete pvc,configmap -l app.kubernetes.io/name=yeoul,app.kubernetes.io/instance=%s")
-  .CLUSTER_ID .KAFKA_CONTROLLER_QUORUM_VOTERS $.Release.Namespace $.Release.Name) }}
+  .CLUSTER_ID .VOTERS $.Release.Namespace $.Release.Name) }}
 {{- end }}
 {{- end }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "yeoul/brokers" 0 | int }}

@@ -1,0 +1,30 @@
+"""Runs Helm and the other programs of this suite."""
+
+import json
+import subprocess
+
+from tests.harness.broker import REPOSITORY
+from tests.harness.checks import Failure, check
+
+CHART = REPOSITORY / "packaging/chart"
+SECONDS_MAX = 180
+
+
+def output(*command, text="", **options):
+    """The standard output of a command that reads `text`. Fails with both outputs."""
+    done = subprocess.run([str(word) for word in command], input=text, capture_output=True, text=True, timeout=SECONDS_MAX, **options)
+    check(done.returncode == 0, f"{command[0]} exited with {done.returncode}: {done.stdout}{done.stderr}")
+    return done.stdout
+
+
+def helm(*words, values):
+    return output("helm", *words, CHART, "--values", "-", text=json.dumps(values))
+
+
+def refused(reason, action, *arguments, **options):
+    """Fails unless the action fails with these words."""
+    try:
+        action(*arguments, **options)
+    except Failure as failure:
+        return check(reason in str(failure), f"expected `{reason}`, but {failure}")
+    raise Failure(f"{arguments} {options} succeeded instead of `{reason}`")

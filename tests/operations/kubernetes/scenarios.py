@@ -1,0 +1,238 @@
+"""What happens to an installed chart. Each area installs one release, and runs its steps in order."""
+
+import base64
+import re
+import signal
+import ssl
+from contextlib import closing
+
+from confluent_kafka.admin import AdminClient
+
+from tests.harness.checks import check, same
+from tests.operations.kubernetes.control_plane import MACHINE, ZONES, api
+from tests.operations.kubernetes.programs import SECONDS_MAX, helm, output, refused
+from tests.operations.kubernetes.releases import BALANCERS, PARTITIONS, PASSWORDS, TOPIC, Release
+from tests.operations.kubernetes.rendering import SECURED
+
+ADMIN = {"Authorization": "Basic " + base64.b64encode(f"admin:{PASSWORDS['admin']}".encode()).decode()}
+
+
+def start(release):
+    """all pods start without a crash, and the command of the notes works"""
+    notes = release.upgrade()
+    release.wait()
+    same({pod.crashes for pod in release.machines.pods.values()}, {0})
+    release.yeoul(f"topics --create --topic {TOPIC} --partitions {PARTITIONS}")
+    if release.needs_login():
+        release.yeoul(f"acls --add --allow-principal User:shop --producer --consumer --topic {TOPIC} --group unused")
+    release.pod(0).execute(*re.search(r"exec yeoul-0 -- (.*)", notes)[1].split())
+
+
+def bootstrap(release):
+    """a client can begin at each pod of the service"""
+    release.yeoul("topics --create --topic greetings")
+    for name in release.machines.pods:
+        host = f"{name}.yeoul-nodes"
+        release.yeoul("produce --topic greetings", host, text=name)
+        same(release.yeoul("consume --topic greetings --group readers --from-beginning --max-messages 1", host).strip(), name)
+        release.yeoul("status --wait", host)
+
+
+def http_ports(release):
+    """the metrics, the registry and the console answer, and ask for a login if the release has users"""
+    has_users = "secretName" in release.values["auth"]
+    headers = ADMIN if has_users else {}
+    check(f'topic="{TOPIC}"' in release.get(0, "/metrics", headers=headers)[1], "the metrics lack the topic")
+    same({release.get(number, "/metrics", headers=headers)[0] for number in range(len(release.machines.pods))}, {200})
+    same(release.get(0, "/subjects", 8081, headers=headers)[0], 200)
+    same(release.get(0, "/subjects", 8081)[0], 401 if release.needs_login() else 200)
+    if has_users:
+        same([release.get(0, "/api/v1/topics", headers=sent)[0] for sent in (ADMIN, {})], [200, 401])
+
+
+def page(release):
+    """the first commands of the page need no address"""
+    pod = release.pod(0)
+    same(pod.execute(*"yeoul topics --create --topic page".split()), "Created topic page.\n")
+    pod.execute(*"yeoul produce --topic page".split(), text="first\n")
+    same(pod.execute(*"yeoul consume --topic page --from-beginning --max-messages 1".split()), "first\n")
+    for line in ("status --wait", "cluster list-endpoints", "rebalance --sample-seconds 1"):
+        pod.execute("yeoul", *line.split())
+
+
+def rollback(release):
+    """a wrong setting stops only one pod, and `helm rollback` repairs it"""
+    others = [release.pod(0), release.pod(1)]
+    with release.load():
+        release.upgrade(settings={"num.partitions": "many"})
+        release.until(lambda: release.pod(2).crashes, "the node rejects the setting")
+        output("helm", "rollback", "yeoul", "-n", release.namespace)
+        release.wait()
+    same([release.pod(0), release.pod(1)], others)
+
+
+def racks(release):
+    """each broker has another zone as its rack"""
+    admin = AdminClient(release.client())
+    same(sorted(node.rack for node in admin.describe_cluster().result(SECONDS_MAX).nodes), ZONES[:release.values["brokers"]])
+
+
+def restart(release):
+    """a restart of all pods at once keeps each record"""
+    with release.load():
+        release.kubectl("delete", "pod", "--all")
+        release.wait()
+
+
+def rolling(release):
+    """a rolling restart under load stops one pod at a time, and waits for a broker that cannot copy"""
+    machines, last, rule = release.machines, release.pod(0), "ipproto tcp dport 9091 prohibit"
+    old = release.pod(1)
+    with release.load():
+        machines.ready_counts.clear()
+        machines.before_start = lambda pod: pod.name == old.name and pod.configure_network(f"rule add {rule}")
+        release.upgrade(settings={"log.retention.hours": 99})
+        release.until(lambda: release.pod(1) is not old and release.get(1, "/health/ready")[0] == 200, "the new broker 1 serves clients")
+        check_waits(release, release.pod(1))
+        check(last.stopped_at is None, "the rolling restart has stopped the next pod")
+        machines.before_start = lambda pod: None
+        release.pod(1).configure_network(f"rule del {rule}")
+        release.wait()
+    same((set(machines.ready_counts), last.process.returncode), ({2}, 0))
+
+
+def check_waits(release, pod):
+    failures = pod.failures.get("readinessProbe", 0)
+    release.until(lambda: pod.is_ready or pod.failures.get("readinessProbe", 0) > failures + 1, "two further probes end")
+    check(not pod.is_ready, "a broker is ready before its replicas are in sync")
+    same(len(release.machines.endpoints["yeoul"]), 2)
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "yeoul-0"}}
+    refused("disruption budget", api, f"{pod.path}/pods/yeoul-0/eviction", "POST", eviction)
+    release.wait_for_writes()
+
+
+def lose_volumes(release, *numbers):
+    pods = [release.pod(number) for number in numbers]
+    before = [pod.volumes()["data"] for pod in pods]
+    release.kubectl("delete", "pvc", "--wait=false", *(f"data-{pod.name}" for pod in pods))
+    for pod in pods:
+        pod.stop_signal = signal.SIGKILL
+    release.kubectl("delete", "pod", *(pod.name for pod in pods))
+    check(all(release.pod(number).volumes()["data"] not in before for number in numbers), "a pod has its old volume")
+
+
+def lost_volume(release):
+    """each pod in turn is killed under load and returns with an empty volume, and no record is lost"""
+    with release.load():
+        for number in (0, 2, 1):
+            lose_volumes(release, number)
+            release.wait()
+    return f"{len(release.acknowledged)} records"
+
+
+def lost_majority(release):
+    """two pods with empty volumes start no second cluster, and stay live"""
+    lose_volumes(release, 0, 1)
+    pods = [release.pod(0), release.pod(1)]
+    release.until(lambda: all(pod.is_ready or pod.failures.get("readinessProbe", 0) > 6 for pod in pods), "several elections could have ended")
+    same([(pod.is_ready, pod.crashes, pod.failures["livenessProbe"]) for pod in pods], [(False, 0, 0)] * 2)
+
+
+def recovery(release):
+    """the steps of the page recover all records from the last volume"""
+    release.upgrade(maintenance=True)
+    release.wait()
+    release.pod(2).execute(*"yeoul storage recover-quorum --config /etc/yeoul/settings/yeoul-2.properties --execute".split())
+    restart_together(release, maintenance=False, settings={"controller.quorum.auto.join.enable": True})
+
+
+def restart_together(release, **values):
+    release.kubectl(*re.search(r"delete pod .*", release.upgrade(**values))[0].split())
+    release.wait()
+    release.verify()
+
+
+def console_later(release):
+    """a running cluster gets passwords with the command of the notes"""
+    restart_together(release, auth={"secretName": "logins", "allowAnonymous": True})
+    http_ports(release)
+
+
+def scaling(release):
+    """a fourth broker joins without a restart of the others, and leaves only after it is drained"""
+    before = release.machines.pods
+    with release.load():
+        release.upgrade(brokers=4)
+        release.wait()
+        release.machines.expose()
+        release.yeoul("rebalance --execute --sample-seconds 1")
+        refused("--drain 3", release.upgrade, brokers=3)
+        release.yeoul("rebalance --drain 3 --execute --sample-seconds 1")
+        release.upgrade(brokers=3, drainedBrokers=[3])
+        release.wait()
+        release.yeoul("rebalance --remove 3 --execute --sample-seconds 1")
+    same(release.machines.pods, before)
+    refused("would become a witness", release.upgrade, brokers=2)
+
+
+def third_broker(release):
+    """the witness becomes the third broker under load"""
+    with release.load():
+        release.upgrade(brokers=3)
+        release.machines.expose()
+        release.until(lambda: release.pod(2).crashes, "the witness refuses to start as a broker")
+        release.yeoul("cluster unregister --id 2")
+        release.wait()
+        release.yeoul("rebalance --min-replicas 3 --execute --sample-seconds 1")
+
+
+def fixed_voters(release):
+    """the records and the voters outlast `helm uninstall`, and neither Helm nor kubectl changes the voters"""
+    output("helm", "uninstall", "yeoul", "-n", release.namespace)
+    release.until(lambda: not release.machines.pods, "the pods end")
+    refused("a change can lose records", release.upgrade, brokers=3)
+    identity = helm("template", "yeoul", "-n", release.namespace, "-s", "templates/identity.yaml", values={"brokers": 3})
+    refused("immutable", release.kubectl, "apply", "-f", "-", text=identity)
+    release.upgrade()
+    release.wait()
+    release.verify()
+
+
+def only_volume(release):
+    """a single node starts empty after the loss of its volume"""
+    lose_volumes(release, 0)
+    release.wait()
+    check(TOPIC not in release.yeoul("topics --list"), "the topic still exists")
+
+
+def renewal(release):
+    """the nodes use a renewed certificate without a restart"""
+    files, pods = release.new_certificate(), release.machines.pods.values()
+    api(f"{release.machines.path}/secrets/tls", "PATCH", {"stringData": files})
+    for pod in pods:
+        pod.volumes()
+    release.until(lambda: all(ssl.get_server_certificate((pod.ip, 9092)) == files["tls.crt"] for pod in pods), "each node has the new certificate")
+
+
+OPEN = {"auth": {"allowAnonymous": True}, "external": {"type": "NodePort"}}
+ENCRYPTED = OPEN | {"tls": SECURED["tls"], "external": {"type": "NodePort", "hosts": [MACHINE] * 3}}
+BALANCED = SECURED | {"external": {"type": "LoadBalancer", "hosts": BALANCERS}}
+LAPTOP = {"nodeSelector": {"kubernetes.io/hostname": "laptop"}, "tolerations": [{"key": "laptop", "operator": "Exists"}]}
+AREAS = {
+    "laptop": (OPEN | LAPTOP, [page, rollback]),
+    "single": (OPEN | {"brokers": 1}, [restart, fixed_voters, only_volume]),
+    "secured-single": (BALANCED | {"brokers": 1}, [restart]),
+    "three": (OPEN | {"brokers": 3}, [racks, rolling, lost_volume, scaling, console_later, lost_majority, recovery, lost_volume]),
+    "secured-three": (BALANCED | {"brokers": 3}, [renewal, rolling, lost_volume, restart]),
+    "witness": (ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}}, [racks, rolling, lost_volume, restart, third_broker]),
+    "secured-witness": (BALANCED | {"brokers": 2}, [rolling, lost_volume, lost_majority]),
+}
+
+
+def run(suite, folder, area):
+    values, steps = AREAS[area]
+    with closing(Release(area, folder, values)) as release:
+        if not all(suite.step(f"{area}: {step.__doc__}", step, release) for step in [start, bootstrap, http_ports, *steps]):
+            print(release.kubectl("get", "pods,pvc"), release.kubectl("events", "--types=Warning"))
+            for log in sorted(release.folder.glob("*.log")):
+                print(f"-- last lines of {log.name}:", *log.read_text().splitlines()[-20:], sep="\n", flush=True)
