@@ -13,6 +13,7 @@ AREAS = """
 pages
 safety
 logins
+access
 groups
 group_kinds
 listener

@@ -34,14 +34,19 @@ PATHS = [
 LETTER = ("고객-1".encode(), '{"text": "안녕 <b>"}'.encode(), [("trace-id", b"7")])
 
 
-def node(program, broker, *words):
-    """Copies the programs, installs their packages if the list has changed, and returns the command line of a program."""
+def installed_program(program):
+    """Copies the programs, installs their packages if the list has changed, and returns the path of a program."""
     shutil.copytree(FOLDER, HOME, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
     installed, lock = HOME / "node_modules" / ".yeoul-lock.json", FOLDER / "package-lock.json"
     if not installed.exists() or installed.read_bytes() != lock.read_bytes():
         subprocess.run(["npm", "ci", "--silent", "--no-audit", "--no-fund"], cwd=HOME, check=True, timeout=600)
         shutil.copy(lock, installed)
-    return ["node", HOME / program, address_of(broker), *words]
+    return HOME / program
+
+
+def node(program, broker, *words):
+    """The command line of a program."""
+    return ["node", installed_program(program), address_of(broker), *words]
 
 
 def address_of(broker):
@@ -129,7 +134,7 @@ class Person:
 
     def sign_in(self):
         with console_broker(has_logins=True) as guarded:
-            self.do("preferences", f"signIn {address_of(guarded)}")
+            self.do("preferences", f"signIn {address_of(guarded)}", f"manageAccess {address_of(guarded)}")
 
 
 def run(suite):
@@ -144,7 +149,7 @@ def run(suite):
                         ("reset offsets with the keyboard, and copy the command", person.reset_offsets),
                         ("pages update themselves, report a lost broker, pause, and follow messages", person.watch_updates),
                         ("erase a message, and delete a group, messages and a topic", person.delete),
-                        ("save preferences, sign in and sign out", person.sign_in)]:
+                        ("save preferences, sign in and out, and give a new user an ACL and a quota", person.sign_in)]:
                     suite.step(f"browsers: {title}", action)
         suite.nightly_step("browsers: each page is accessible, fits the window, and can be read without JavaScript", pages, broker)
         suite.last_words_of(broker)

@@ -132,6 +132,30 @@ def errors_have_the_form_of_their_request(broker):
     check(browser.request("HEAD", "/brokers/").expect(200).body == b"", "HEAD has no body")
 
 
+def colors_change_no_value(broker):
+    browser, value = Browser(broker), r'{"a":12345678901234567890.10,"a":"</span><script>&lt;\"\uc6b8","b":null}'
+    browser.api("/topics", "POST", {"name": "colors", "partitions": 1}, 201)
+    browser.api("/topics/colors/messages", "POST", {"value": value}, 201)
+    for query in ("?q=10,%22a", ""):
+        table = browser.get("/topics/colors" + query).page.one("table")
+        line = table.one("summary")
+        check(line.text == value == table.one("pre").text.replace(" ", "") and not table.all("script"), table.text)
+        check([mark.text for mark in line.all("mark")] == (['10,"a'] if query else []), "the match has no mark")
+    classes = [span["class"] for span in line.all("span")]
+    check(classes == ["json-key", "json-number", "json-key", "json-string", "json-key", "json-word"], classes)
+
+
+def throttles_are_behind_a_link(broker):
+    browser, name = Browser(broker), "follower.replication.throttled.replicas"
+    with Client(broker.port) as client:
+        client.create_topic("moving")
+        set_topic(client, "moving", name, "*")
+    changes = page_with(browser, "/changes", "Show 1 change of a replication throttle")
+    check(name not in changes.text + page_with(browser, "/", "Topic moving created").text, "a list shows the throttle")
+    browser.get(changes.page.one(id="period").one("a")["href"]).says(name)
+    check(name.encode() in browser.get("/changes?as=csv").body, "the download lacks the throttle")
+
+
 def the_description_lists_working_operations(broker):
     browser = Browser(broker)
     paths, index = browser.api("/openapi.json")["paths"], browser.api("")["operations"]
@@ -212,6 +236,8 @@ def run(suite):
         suite.step("an error is a page or JSON, with its status", errors_have_the_form_of_their_request, broker)
         suite.step("OpenAPI describes the operations that exist", the_description_lists_working_operations, broker)
         suite.step("browsers cache the assets until they change", assets_are_cached_by_their_revision, broker)
+        suite.step("colors change no character of JSON, and a value cannot add markup", colors_change_no_value, broker)
+        suite.step("the throttles of a rebalance do not fill the lists of changes", throttles_are_behind_a_link, broker)
     suite.step("the commands and the Python programs of the first page work", copied_programs_work)
     suite.step("a cluster shows its start, its controllers and a broker that is down", a_cluster_names_missing_brokers)
     suite.nightly_step("the overview names a silent broker and a missing controller", failures_that_the_metadata_hides)

@@ -50,7 +50,8 @@ def results(broker, admin):
     fill(broker, "shop.new-orders", [{"city": ["서울", "<b>"][n % 2], "total": n, "note": None if n else ""} for n in range(3000)], 3, **{"compression.type": "zstd"})
     query = "select city, count(*) as orders, sum(total), any_value(nullif(note, '')) as note from shop.new-orders group by all order by 1; -- all"
     browser = Browser(broker).sign_in("admin")
-    page = browser.submit(browser.get("/sql"), "Run query", q=query).says("2 rows from 3,000 messages", "city, total, note, _partition")
+    page = browser.submit(browser.get("/sql"), "Run query", q=query).says("2 rows from 3,000 messages", "city VARCHAR total BIGINT note VARCHAR _partition INTEGER")
+    same([heading["data-type"] for heading in page.page.all("th")], ["VARCHAR", "BIGINT", "HUGEINT", "VARCHAR"])
     same(page.page.one("table").rows(), [["<b>", "1500", "2250000", "NULL"], ["서울", "1500", "2248500", "NULL"]])
     csv, parquet = (browser.get(link["href"]).body for link in page.page.all("a") if link.text.startswith("Download"))
     same((csv.decode(), parquet[:4]), ("city,orders,sum(total),note\n<b>,1500,2250000,\n서울,1500,2248500,\n", b"PAR1"))
@@ -60,6 +61,15 @@ def results(broker, admin):
     same((len(answer["rows"]), answer["truncated"], answer["rows"][7]), (1000, True, ["k7", "v"]))
     browser.get(path("select nothing from shop.new-orders"), 400).says('Referenced column "nothing" not found')
     browser.get(path("selec 1"), 400).says('syntax error at or near "selec" (character 1)')
+
+
+def typed_columns(broker, admin):
+    fill(broker, "select", [{"n": 1, "price": 1.5, "paid": True, "at": "2026-01-02T03:04:05Z", "tags": ["a"], "buyer": {"id": 7}}, "no object"])
+    browser = Browser(broker).sign_in("admin")
+    browser.get(next(link["href"] for link in browser.get("/topics/select").page.all("a") if link.text == "Query with SQL")).says("2 rows")
+    answer = admin.api(path('from "select"'))
+    # DuckDB quotes only some names of fields.
+    same(*([(it["name"], it["type"].replace('"', "")) for it in part["columns"]] for part in (answer["tables"][0], answer)))
 
 
 def transactions(broker, admin):
@@ -256,6 +266,7 @@ def run(suite):
         (broker.home / "secret.csv").write_text(SECRET)
         admin = Browser(broker, basic("admin"))
         suite.step("a query shows its rows, its downloads and its errors", results, broker, admin)
+        suite.step("a topic links to its query, and its columns have DuckDB's types", typed_columns, broker, admin)
         suite.step("a query sees only committed transactions", transactions, broker, admin)
         suite.step("a query has the permissions of its viewer", permissions, broker, admin)
         suite.step("a query reaches no file, no network and no shell", sandbox, broker, admin)

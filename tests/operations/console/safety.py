@@ -22,7 +22,7 @@ JSON = {"Content-Type": "application/json"}
 
 def each_response_has_the_policy(broker):
     browser = Browser(broker)
-    for path in [*PAGES, "/nothing", "/login", "/api/v1", "/api/v1/nothing", "/changes?as=csv", "/icon.svg"]:
+    for path in [*PAGES, "/users", "/users/new", "/acls", "/quotas", "/nothing", "/login", "/api/v1", "/api/v1/nothing", "/changes?as=csv", "/icon.svg"]:
         headers = browser.request("GET", path).headers
         found = [headers[name] for name in ("Content-Security-Policy", "X-Content-Type-Options", "Referrer-Policy", "Cache-Control")]
         check(found == [POLICY, "nosniff", "same-origin", "no-cache" if path == "/icon.svg" else "no-store"], f"{path}: {found}")

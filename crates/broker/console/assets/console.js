@@ -27,6 +27,10 @@ on("click", ".copy", button => {
   button.textContent = button.dataset.done
 })
 
+// A preview confirms the values that it shows, so it disappears when they are edited.
+
+on("input", "form:has(+ .preview)", form => form.nextElementSibling.hidden = true)
+
 // Updates: the server renders the page again, and each part marked data-live takes the place of the old one.
 
 const pause = find("#pause"), offline = find("#offline")

@@ -5,6 +5,9 @@ use server::monitoring::inspection::{Change, Changes, Event, SettingOwner};
 use crate::locale::{DAY_MS, HOUR_MS, MINUTE_MS, SECOND_MS};
 use crate::prelude::*;
 
+/// A part of the names of the settings that each rebalance sets and removes, on all its brokers and topics.
+const THROTTLES: &str = "replication.throttled";
+
 pub(crate) fn routes(routes: &mut Routes) {
     routes.page("/changes", show);
     routes.json(Method::GET, "/changes", Doc("listChanges", "Lists recent changes, newest first."), gather);
@@ -12,7 +15,7 @@ pub(crate) fn routes(routes: &mut Routes) {
 
 #[derive(Deserialize, JsonSchema)]
 struct Query {
-    /// Only changes whose text or user contains this.
+    /// Only changes whose text or user contains this. Without it, the list omits the replication throttles.
     q: Option<String>,
     /// The number of the first row, from 1.
     from: Option<usize>,
@@ -30,6 +33,8 @@ struct Format {
 struct ChangeList {
     changes: Vec<DescribedChange>,
     paging: Paging,
+    /// The number of omitted changes of replication throttles. `q=replication.throttled` lists them.
+    omitted_throttles: usize,
     /// The start of the recorded period.
     since_ms: Option<i64>,
     /// The brokers that did not answer. Their changes can be missing.
@@ -56,14 +61,25 @@ impl DescribedChange {
     }
 }
 
-/// Returns the newest changes.
-pub(crate) async fn newest(cx: &Context, count: usize) -> Vec<DescribedChange> {
-    let changes = cx.inspector().changes(cx.viewer()).await;
-    changes.list.into_iter().take(count).map(|change| DescribedChange::new(cx, change)).collect()
+fn is_throttle(change: &Change) -> bool {
+    matches!(&change.event, Event::SettingChanged { name, .. } if name.contains(THROTTLES))
 }
 
-async fn matching(cx: &Context, query: &Query) -> ChangeList {
-    let Changes { list, since_ms, silent_brokers, is_loading } = cx.inspector().changes(cx.viewer()).await;
+/// Returns the newest changes, without the replication throttles.
+pub(crate) async fn newest(cx: &Context, count: usize) -> Vec<DescribedChange> {
+    let changes = cx.inspector().changes(cx.viewer()).await;
+    changes
+        .list
+        .into_iter()
+        .filter(|change| !is_throttle(change))
+        .take(count)
+        .map(|change| DescribedChange::new(cx, change))
+        .collect()
+}
+
+async fn matching(cx: &Context, query: &Query, omits_throttles: bool) -> ChangeList {
+    let Changes { mut list, since_ms, silent_brokers, is_loading } = cx.inspector().changes(cx.viewer()).await;
+    let omitted_throttles = list.extract_if(.., |change| omits_throttles && is_throttle(change)).count();
     let filter = query.q.as_deref().unwrap_or_default().trim();
     let matches =
         |row: &DescribedChange| contains(&row.text, filter) || row.user().is_some_and(|user| contains(user, filter));
@@ -71,6 +87,7 @@ async fn matching(cx: &Context, query: &Query) -> ChangeList {
     ChangeList {
         paging: Paging::new(changes.len(), query.from, query.limit),
         changes,
+        omitted_throttles,
         since_ms,
         silent_brokers,
         is_loading,
@@ -78,7 +95,7 @@ async fn matching(cx: &Context, query: &Query) -> ChangeList {
 }
 
 async fn gather(cx: Context, query: Query) -> Result<ChangeList> {
-    let mut list = matching(&cx, &query).await;
+    let mut list = matching(&cx, &query, query.q.is_none()).await;
     list.changes.truncate(list.paging.to);
     list.changes.drain(..list.paging.from - 1);
     Ok(list)
@@ -86,7 +103,7 @@ async fn gather(cx: Context, query: Query) -> Result<ChangeList> {
 
 async fn show(cx: Context, query: Query) -> Result<Response> {
     if cx.query::<Format>()?.r#as.as_deref() == Some("csv") {
-        let changes = matching(&cx, &query).await.changes;
+        let changes = matching(&cx, &query, false).await.changes;
         return Ok(attachment("changes.csv", "text/csv; charset=utf-8", csv(&cx, &changes)));
     }
     let filter = query.q.clone();
@@ -106,7 +123,7 @@ fn render(cx: &Context, list: &ChangeList, filter: Option<&str>) -> Page {
         }
     };
     let body = html! {
-        div.head { h1 { (t!(cx, "Changes")) } " " a href=(urls::erasures()) { (t!(cx, "Erasures")) } }
+        div.head { h1 { (t!(cx, "Changes")) } " " a.button href=(urls::erasures()) { (t!(cx, "Erasures")) } }
         section {
             form.fields action=(urls::changes()) {
                 (ui::input(t!(cx, "Topic, group, broker or user"), "q", filter.unwrap_or_default(), None).kind("search"))
@@ -120,6 +137,12 @@ fn render(cx: &Context, list: &ChangeList, filter: Option<&str>) -> Page {
             (ui::pages(cx, &list.paging))
             p.row #period data-live {
                 (completeness(cx, list)) " "
+                @if list.omitted_throttles > 0 {
+                    a href=(urls::changes().with("q", THROTTLES)) {
+                        (tn!(cx, list.omitted_throttles, "Show {n} change of a replication throttle", "Show {n} changes of replication throttles"))
+                    }
+                    " "
+                }
                 a href=(cx.here().without("from").with("as", "csv")) download { (t!(cx, "Download as CSV")) }
             }
         }
@@ -244,6 +267,25 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
                 group = links.group(group)
             )
         }
+        Event::PasswordSet { user, mechanism } => {
+            t!(cx, "{mechanism} password of {user} set", mechanism = mechanism, user = name(user))
+        }
+        Event::PasswordDeleted { user, mechanism } => {
+            t!(cx, "{mechanism} password of {user} deleted", mechanism = mechanism, user = name(user))
+        }
+        Event::AclCreated { principal, rule } => {
+            t!(cx, "ACL of {user} created: `{rule}`", user = name(principal), rule = name(rule))
+        }
+        Event::AclDeleted { principal, rule } => {
+            t!(cx, "ACL of {user} deleted: `{rule}`", user = name(principal), rule = name(rule))
+        }
+        Event::QuotaChanged { entity, name: key, to } => t!(
+            cx,
+            "Quota `{key}` of `{entity}` changed to {to}",
+            key = name(key),
+            entity = name(entity),
+            to = value_text(cx, key, to.as_deref())
+        ),
         Event::BrokerAdded { broker } => t!(cx, "Broker {id} started for the first time", id = broker),
         Event::BrokerRestarted { broker } => t!(cx, "Broker {id} restarted", id = broker),
         Event::BrokerRemoved { broker } => t!(cx, "Broker {id} removed", id = broker),

@@ -380,6 +380,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("by {user}", "({user})"),
     ("Topic, group, broker or user", "토픽, 그룹, 브로커 또는 사용자"),
     ("Filter changes", "변경 이력 찾기"),
+    ("Show {n} changes of replication throttles", "복제 속도 제한 변경 {n}건 보기"),
     (
         "No change contains “{text}”. [Show all changes](url)",
         "“{text}” 문자열이 들어 있는 변경이 없습니다. [모든 변경 보기](url)",

@@ -3,6 +3,7 @@
 //! A page consists of an async handler that gathers a view, and a function that turns the view into HTML. The API returns the same view
 //! as JSON. `dispatch` checks each request before a handler sees it. The only door into the broker is [`Inspector`].
 
+mod access;
 mod assets;
 mod brokers;
 mod changes;
@@ -67,6 +68,7 @@ fn routes() -> Routes {
         groups::routes,
         schemas::routes,
         brokers::routes,
+        access::routes,
         changes::routes,
         erasures::routes,
         queries::routes,

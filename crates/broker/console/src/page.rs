@@ -25,6 +25,7 @@ pub(crate) enum Section {
     Groups,
     Schemas,
     Brokers,
+    Access,
     Changes,
     Sql,
     Costs,
@@ -147,6 +148,7 @@ fn navigation(cx: &Context, current: Section) -> Markup {
         (Section::Changes, urls::changes(), t!(cx, "Changes"), None),
         (Section::Schemas, urls::schemas(), t!(cx, "Schemas"), None),
         (Section::Sql, urls::sql(), html! { "SQL" }, None),
+        (Section::Access, urls::users(), t!(cx, "Access"), None),
         (Section::Costs, urls::plan(), t!(cx, "Plan"), None),
     ];
     html! {

@@ -35,7 +35,8 @@ pub(crate) use {t, tn};
 
 type Arguments<'a> = [(&'a str, &'a dyn Render)];
 
-const TABLES: [&[(&str, &str)]; 9] = [
+const TABLES: [&[(&str, &str)]; 10] = [
+    crate::access::korean::TEXTS,
     crate::schemas::korean::TEXTS,
     crate::costs::korean::TEXTS,
     crate::queries::korean::TEXTS,

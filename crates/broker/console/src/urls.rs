@@ -151,9 +151,29 @@ pub(crate) fn schemas() -> Url {
     Url::new("/schemas")
 }
 
-/// Only a group can be found by its digest, so a long subject keeps its name.
 pub(crate) fn subject(name: &str) -> Url {
-    if name.len() > NAME_BYTES_MAX { schemas().join(name) } else { Url::new(&format!("/schemas/{}", segment(name))) }
+    below(schemas(), name)
+}
+
+/// Only a group can be found by its digest, so other long names stay as they are.
+fn below(list: Url, name: &str) -> Url {
+    if name.len() > NAME_BYTES_MAX { list.join(name) } else { Url::new(&format!("{list}/{}", segment(name))) }
+}
+
+pub(crate) fn user(name: &str) -> Url {
+    below(users(), name)
+}
+
+pub(crate) fn users() -> Url {
+    Url::new("/users")
+}
+
+pub(crate) fn acls() -> Url {
+    Url::new("/acls")
+}
+
+pub(crate) fn quotas() -> Url {
+    Url::new("/quotas")
 }
 
 pub(crate) fn schema(id: impl ToString) -> Url {
@@ -166,6 +186,11 @@ pub(crate) fn brokers() -> Url {
 
 pub(crate) fn sql() -> Url {
     Url::new("/sql")
+}
+
+/// Returns the SQL page with a query for the newest messages of a topic.
+pub(crate) fn query_of(topic: &str) -> Url {
+    sql().with("q", format!("SELECT * FROM {} ORDER BY _timestamp DESC LIMIT 20", sql::tokens::identifier(topic)))
 }
 
 pub(crate) fn plan() -> Url {

@@ -7,6 +7,7 @@ use super::tokens::{identifier, literal};
 
 /// DuckDB's default for the size of the longest line.
 const LINE_BYTES: usize = 16 << 20;
+const TIME: &str = "TIMESTAMP WITH TIME ZONE";
 
 /// The names and types of the record's own parts in the files.
 const PARTS: [(&str, &str); 9] = [
@@ -41,9 +42,14 @@ pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
 /// Returns the type that DuckDB also gives the column of the lake's table, with `binary` as the type of bytes.
 fn sql_type(kind: &Type, binary: &str) -> String {
     match kind {
-        Type::Scalar(scalar) if scalar.kind == Primitive::Binary => binary.to_owned(),
-        // DuckDB knows Iceberg's other names.
-        Type::Scalar(scalar) => scalar.kind.to_string(),
+        Type::Scalar(scalar) => match scalar.kind {
+            Primitive::Binary => binary.to_owned(),
+            Primitive::Int => "INTEGER".to_owned(),
+            Primitive::Long => "BIGINT".to_owned(),
+            Primitive::String => "VARCHAR".to_owned(),
+            Primitive::Timestamptz => TIME.to_owned(),
+            other => other.to_string().to_uppercase().replace(' ', ""),
+        },
         Type::Mixed(name) => format!("STRUCT({name} VARCHAR)"),
         Type::List(element) => format!("{}[]", sql_type(element, binary)),
         Type::Map(value) => format!("MAP(VARCHAR, {})", sql_type(value, binary)),
@@ -61,15 +67,22 @@ pub fn placeholder(topic: &str) -> String {
     format!("CREATE VIEW IF NOT EXISTS {} AS SELECT NULL AS _value WHERE error({error});\n", identifier(topic))
 }
 
-/// Returns the names of the columns in the view of a topic.
-pub fn columns(rows: &Rows) -> Vec<String> {
-    let fields = rows.layout.columns().iter().map(|column| column.name.as_str());
-    let optional = [has_value(rows).then_some("_value"), rows.has_rest.then_some("_rest")].into_iter().flatten();
-    fields
-        .chain(optional)
-        .chain(["_partition", "_offset", "_timestamp", "_key", "_headers"])
-        .map(str::to_owned)
-        .collect()
+/// Returns the names and DuckDB's types of the columns in the view of a topic.
+pub fn columns(rows: &Rows) -> Vec<(String, String)> {
+    let of = |content: Content| if content == Content::Binary { "BLOB" } else { "VARCHAR" };
+    let fields = rows.layout.columns().iter().map(|column| (column.name.clone(), sql_type(&column.kind, "BLOB")));
+    let optional =
+        [has_value(rows).then_some(("_value", of(rows.other_values))), rows.has_rest.then_some(("_rest", "VARCHAR"))];
+    let headers = format!("STRUCT(key VARCHAR, value {})[]", of(rows.header_values));
+    let fixed = [
+        ("_partition", "INTEGER"),
+        ("_offset", "BIGINT"),
+        ("_timestamp", TIME),
+        ("_key", of(rows.keys)),
+        ("_headers", headers.as_str()),
+    ];
+    let parts = optional.into_iter().flatten().chain(fixed);
+    fields.chain(parts.map(|(name, kind)| (name.to_owned(), kind.to_owned()))).collect()
 }
 
 fn has_value(rows: &Rows) -> bool {

@@ -215,6 +215,27 @@ const actions = {
     await page.goto(`${address}/groups`)
     await control("button", "Sign in").waitFor()
   },
+
+  async manageAccess(address) {
+    await page.goto(`${address}/users/new`)
+    await field("Name").fill("admin")
+    await field("Password").fill("admin-secret")
+    await enter()
+    for (const label of ["Name", "Password", "Password again"]) await field(label).fill("shop")
+    await click("button", "Create user")
+    await page.goto(`${address}/acls/new?principal=User:shop&resource_type=TOPIC&name=order&operation=READ`)
+    await field("Name").fill("orders")
+    assert.equal(await control("button", "Create ACL").isVisible(), false, "an outdated preview can be confirmed")
+    await enter()
+    await click("button", "Create ACL")
+    await shows("Topic orders")
+    await examine()
+    await page.goto(`${address}/quotas/change?user=shop`)
+    await field("Produced").fill("2000000")
+    await enter()
+    await click("button", "Set quotas")
+    await shows("producer_byte_rate")
+  },
 }
 
 for await (const line of readline.createInterface({ input: process.stdin })) {

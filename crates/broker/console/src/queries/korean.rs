@@ -4,6 +4,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("SQL", "SQL 쿼리"),
     ("Query", "쿼리"),
     ("Run query", "쿼리 실행"),
+    ("Query with SQL", "SQL로 조회"),
     ("Result", "결과"),
     ("{n} rows", "{n}행"),
     ("{rows} from {messages} in {seconds} s.", "{messages}에서 {rows}, {seconds}초."),

@@ -75,7 +75,7 @@ struct Table {
     gaps: Gaps,
     /// The mixed columns and fields that the query may compare as text.
     compared_as_text: BTreeSet<String>,
-    columns: Vec<String>,
+    columns: Vec<ResultColumn>,
 }
 
 async fn preview(cx: Context, input: Input) -> Result<Answer> {
@@ -164,7 +164,7 @@ async fn execute<T: Send + 'static>(
                 undecoded: lines.undecoded,
                 gaps: Gaps::new(&lines.rows.misfits, &lines.rows.layout, lines.rows.has_raw_rows()),
                 compared_as_text,
-                columns,
+                columns: columns.into_iter().map(|(name, r#type)| ResultColumn { name, r#type }).collect(),
             });
             inputs.extend(lines.paths);
         }

@@ -4,9 +4,11 @@ use super::{Answer, Input, ResultColumn, Table, duckdb, preview};
 use crate::prelude::*;
 use crate::safety::may_be_foreign;
 use crate::schemas::undecoded_note;
-use crate::topics::MESSAGE_BYTES_MAX;
+use crate::topics::{MESSAGE_BYTES_MAX, is_internal};
 
 const EXAMPLE: &str = "SELECT _key, count(*) FROM orders GROUP BY ALL";
+/// The empty page links to this many topics.
+const SUGGESTED_MAX: usize = 30;
 const NUMBER_TYPES: [&str; 5] = ["INT", "INTEGER", "FLOAT", "DOUBLE", "DECIMAL"];
 
 #[derive(Deserialize)]
@@ -34,10 +36,21 @@ pub(super) async fn show(cx: Context, Form { q: text, run }: Form) -> Result<Res
             }
             Some(Err(_)) => {}
             None if !text.is_empty() => p { (t!(cx, "This query comes from a link. Read it, and then select Run query.")) }
-            None => p { (t!(cx, "Each topic is a table in DuckDB's SQL. `SHOW TABLES` lists the topics, and `DESCRIBE orders` lists the columns of a topic.")) }
+            None => (introduction(&cx)),
         }
     };
     Ok(page(body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
+}
+
+fn introduction(cx: &Context) -> Markup {
+    let topics = cx.loaded_sample().into_iter().flat_map(|sample| sample.topics.iter()).map(|topic| &*topic.name);
+    let readable = topics.filter(|topic| !is_internal(topic) && cx.allows(Operation::Read, ResourceType::Topic, topic));
+    html! {
+        section {
+            p { (t!(cx, "Each topic is a table in DuckDB's SQL. `SHOW TABLES` lists the topics, and `DESCRIBE orders` lists the columns of a topic.")) }
+            p.chips { @for topic in readable.take(SUGGESTED_MAX) { a href=(urls::query_of(topic)) { (name(topic)) } " " } }
+        }
+    }
 }
 
 fn form(cx: &Context, text: &str, error: Option<&Error>) -> Markup {
@@ -113,7 +126,9 @@ fn table(answer: &Answer) -> Markup {
     html! {
         table {
             thead { tr {
-                @for (column, class) in answer.columns.iter().zip(&classes) { th scope="col" class=[class] { (name(&column.name)) } }
+                @for (column, class) in answer.columns.iter().zip(&classes) {
+                    th scope="col" class=[class] data-type=(name(&column.r#type)) { (name(&column.name)) }
+                }
             } }
             tbody {
                 @for row in &answer.rows { tr {
@@ -135,7 +150,7 @@ fn columns(cx: &Context, table: &Table) -> Markup {
     html! {
         section {
             h2 { (t!(cx, "Columns of {topic}", topic = ui::topic_link(&table.topic))) }
-            p { @for (index, column) in table.columns.iter().enumerate() { @if index > 0 { ", " } code { (name(column)) } } }
+            dl.columns { @for column in &table.columns { div { dt { code { (name(&column.name)) } } dd { (name(&column.r#type)) } } } }
         }
     }
 }

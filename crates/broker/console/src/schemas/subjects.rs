@@ -118,8 +118,8 @@ fn table(cx: &Context, list: &SubjectList) -> Markup {
             } @else if !list.filter.is_empty() {
                 p { (t!(cx, "No subject contains “{text}”.", text = name(&list.filter))) }
             } @else {
-                @if list.has_registry { p { (t!(cx, "There are no subjects. A serializer registers its schema with its first message.")) } }
-                @else { p { (t!(cx, "This cluster has no schema registry. To start it, set `yeoul.registry.listener`.")) } }
+                @if list.has_registry { p.empty { (t!(cx, "There are no subjects. A serializer registers its schema with its first message.")) } }
+                @else { p.empty { (t!(cx, "This cluster has no schema registry. To start it, set `yeoul.registry.listener`.")) } }
                 p { (registry_hint(cx)) }
             }
         }

@@ -90,7 +90,7 @@ pub(crate) async fn create_with_defaults(cx: &Context, name: &str) -> Result<()>
 }
 
 /// Waits at most 2 s until this broker has applied a change, so that the next page shows it. The controller can answer earlier.
-pub(super) async fn until_published(cx: &Context, has_change: impl Fn(&metadata::Image) -> bool) {
+pub(crate) async fn until_published(cx: &Context, has_change: impl Fn(&metadata::Image) -> bool) {
     for _ in 0..200 {
         if has_change(&cx.inspector().image()) {
             return;

@@ -184,6 +184,9 @@ pub(crate) fn still_page(cx: &Context, header: &Header, current: TopicTab, body:
             div.head {
                 h1 { (name(&header.name)) }
                 @if !header.internal { (ui::change(cx, &[(Operation::Write, ResourceType::Topic, &header.name)], produce)) }
+                @if !header.internal && cx.allows(Operation::Read, ResourceType::Topic, &header.name) {
+                    a.button href=(urls::query_of(&header.name)) { (t!(cx, "Query with SQL")) }
+                }
             }
             p #facts data-live {
                 @for (index, fact) in facts(cx, header).iter().enumerate() { @if index > 0 { ", " } (fact) }

@@ -101,7 +101,7 @@ pub(crate) async fn send<R: Request + Send + Sync>(cx: &Context, request: &R) ->
     response.map_err(|error| unanswered(cx, error))
 }
 
-pub(super) fn unanswered(cx: &Context, reason: impl ToString) -> Error {
+pub(crate) fn unanswered(cx: &Context, reason: impl ToString) -> Error {
     let reason = reason.to_string();
     Error::unavailable(t!(
         cx,
@@ -111,7 +111,7 @@ pub(super) fn unanswered(cx: &Context, reason: impl ToString) -> Error {
 }
 
 /// Returns the only result in a response.
-pub(super) fn only<T>(cx: &Context, results: impl IntoIterator<Item = T>) -> Result<T> {
+pub(crate) fn only<T>(cx: &Context, results: impl IntoIterator<Item = T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| unanswered(cx, plain(&t!(cx, "the response is empty"))))
 }
 

@@ -155,9 +155,9 @@ fn render(cx: &Context, view: &TopicTable) -> Page {
                 (table.gaps.render(cx, &view.topic.name))
                 (column_list(cx, table))
             } @else if view.catalog_answers {
-                p { (t!(cx, "The lake has no table of this topic. To get one, set `yeoul.table.enable=true` for the topic.")) }
+                p.empty { (t!(cx, "The lake has no table of this topic. To get one, set `yeoul.table.enable=true` for the topic.")) }
             } @else {
-                p { (t!(cx, "No lake answers. Start `yeoul lake` beside this broker, or set its address in `yeoul.console.lake.url`.")) }
+                p.empty { (t!(cx, "No lake answers. Start `yeoul lake` beside this broker, or set its address in `yeoul.console.lake.url`.")) }
             }
         }
     };

@@ -4,9 +4,9 @@ use std::fmt;
 
 use maud::{Markup, html};
 
+use super::Colored;
 use crate::context::Context;
 use crate::locale::Locale;
-use crate::names::visible;
 use crate::texts::t;
 
 /// A call of a `yeoul` tool for this cluster.
@@ -41,11 +41,11 @@ impl fmt::Display for Command {
     }
 }
 
-/// Returns a block of code with a copy button.
+/// Returns a block of code with a copy button. JSON has colors.
 pub(crate) fn code(locale: &Locale, text: impl AsRef<str>) -> Markup {
     html! {
         div.code {
-            code { (visible(text.as_ref())) }
+            code { (Colored::json(text.as_ref()).part(0..text.as_ref().len())) }
             " "
             button.copy type="button" data-done=(t!(locale, "Copied")) hidden { (t!(locale, "Copy")) }
         }

@@ -3,6 +3,7 @@
 mod commands;
 mod drawings;
 mod forms;
+mod json;
 mod tables;
 
 use maud::{Markup, Render, html};
@@ -10,6 +11,7 @@ use maud::{Markup, Render, html};
 pub(crate) use commands::{Command, code};
 pub(crate) use drawings::{Chart, Curve, bar, chart, curves, line};
 pub(crate) use forms::{change, error_text, form_error, input, obstacle, post_form, select};
+pub(crate) use json::{Colored, string_bytes};
 pub(crate) use tables::{Column, Order, Paging, Sorting, pages, row_id, table};
 
 use crate::names::name;

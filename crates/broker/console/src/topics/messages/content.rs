@@ -6,6 +6,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::found::Excerpt;
+use crate::ui::string_bytes;
 
 /// JSON with deeper nesting stays as it is, because its indentation would grow with the square of its size.
 const JSON_DEPTH_MAX: usize = 16;
@@ -124,7 +125,8 @@ pub(crate) fn indented_within(json: &str, depth_max: usize) -> Option<String> {
     }
     let (mut text, mut depth, mut rest) = (String::new(), 0, json.trim());
     while !rest.is_empty() {
-        let (token, after) = rest.split_at(token_bytes(rest));
+        // Outside strings, JSON is ASCII.
+        let (token, after) = rest.split_at(string_bytes(rest).unwrap_or(1));
         rest = after.trim_start();
         let is_empty_pair = text.ends_with(['{', '[']) && matches!(token, "}" | "]");
         if matches!(token, "}" | "]") && !is_empty_pair {
@@ -148,17 +150,6 @@ pub(crate) fn indented_within(json: &str, depth_max: usize) -> Option<String> {
 fn break_line(text: &mut String, depth: usize) {
     text.push('\n');
     text.extend(std::iter::repeat_n("  ", depth));
-}
-
-/// Returns the length of the string at the start of valid JSON, or 1 for any other character. Outside strings, JSON is ASCII.
-fn token_bytes(json: &str) -> usize {
-    let mut is_escaped = false;
-    let ends = |byte: u8| {
-        let ends = byte == b'"' && !is_escaped;
-        is_escaped = byte == b'\\' && !is_escaped;
-        ends
-    };
-    json.strip_prefix('"').and_then(|string| string.bytes().position(ends)).map_or(1, |end| end + 2)
 }
 
 #[cfg(test)]

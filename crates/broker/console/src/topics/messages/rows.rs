@@ -1,5 +1,7 @@
 //! The rows of the table of messages.
 
+use std::ops::Range;
+
 use protocol::records::BatchError;
 
 use super::Query;
@@ -8,6 +10,7 @@ use super::found::{Excerpt, Found, Transaction};
 use super::reading::{Position, Selection};
 use crate::prelude::*;
 use crate::schemas::registry_hint;
+use crate::ui::Colored;
 
 /// The characters of a value in its closed row, and of a key or a header.
 const LINE_CHARACTERS_MAX: usize = 200;
@@ -88,18 +91,21 @@ impl Rows {
     }
 
     fn line(&self, text: &str) -> Markup {
-        let (part, has_before, has_after) = line_of(text, self.text.as_deref());
-        html! { code { @if has_before { "…" } (self.marked(&part.replace(['\n', '\r', '\t'], " "))) @if has_after { "…" } } }
+        let part = line_of(text, self.text.as_deref());
+        let shown = self.marked(&text.replace(['\n', '\r', '\t'], " "), part.clone());
+        html! { code { @if part.start > 0 { "…" } (shown) @if part.end < text.len() { "…" } } }
     }
 
-    fn marked(&self, text: &str) -> Markup {
-        let Some(wanted) = self.text.as_deref() else { return html! { (visible(text)) } };
-        html! {
-            @for (index, part) in text.splitn(MARKS_MAX + 1, wanted).enumerate() {
-                @if index > 0 { mark { (visible(wanted)) } }
-                (visible(part))
-            }
-        }
+    /// Shows a part of a text, with the colors of JSON and the matches of the search.
+    fn marked(&self, text: &str, part: Range<usize>) -> Markup {
+        let colored = if self.format == Format::Text { Colored::plain(text) } else { Colored::json(text) };
+        let Some(wanted) = self.text.as_deref() else { return colored.part(part) };
+        let gaps = text[part.clone()].splitn(MARKS_MAX + 1, wanted).scan(part.start, |start, gap| {
+            let range = *start..*start + gap.len();
+            *start = range.end + wanted.len();
+            Some(range)
+        });
+        html! { @for (index, gap) in gaps.enumerate() { @if index > 0 { mark { (visible(wanted)) } } (colored.part(gap)) } }
     }
 
     fn details(&self, cx: &Context, found: &Found) -> Markup {
@@ -123,7 +129,8 @@ impl Rows {
                     }
                 }
                 @if let Some((text, _)) = &shown {
-                    pre { code { (self.marked(&is_json.then(|| indented(text)).flatten().unwrap_or_else(|| text.replace("\r\n", "\n")))) } }
+                    @let text = is_json.then(|| indented(text)).flatten().unwrap_or_else(|| text.replace("\r\n", "\n"));
+                    pre { code { (self.marked(&text, 0..text.len())) } }
                 }
                 p.more { @for (index, fact) in self.facts(cx, found).iter().enumerate() { @if index > 0 { ", " } (fact) } }
                 (notes(cx, found))
@@ -217,13 +224,13 @@ pub(super) fn unreadable_text(cx: &Context, found: &Found) -> Option<Markup> {
     })
 }
 
-/// Returns the part of a text that its closed row shows, and whether text precedes and follows it.
-fn line_of<'a>(text: &'a str, wanted: Option<&str>) -> (&'a str, bool, bool) {
+/// Returns the part of a text that its closed row shows.
+fn line_of(text: &str, wanted: Option<&str>) -> Range<usize> {
     let before = &text[..wanted.and_then(|wanted| text.find(wanted)).unwrap_or(0)];
     let is_far = before.chars().nth(2 * LEAD_CHARACTERS).is_some();
     let start = before.char_indices().nth_back(LEAD_CHARACTERS - 1).filter(|_| is_far).map_or(0, |(at, _)| at);
     let end = text[start..].char_indices().nth(LINE_CHARACTERS_MAX).map_or(text.len(), |(at, _)| start + at);
-    (&text[start..end], start > 0, end < text.len())
+    start..end
 }
 
 #[cfg(test)]
@@ -234,7 +241,7 @@ mod tests {
     fn a_closed_row_shows_a_match_that_is_far_from_the_start() {
         let text = format!("{}needle{}", "울".repeat(300), "산".repeat(300));
         let expected = format!("{}needle{}", "울".repeat(30), "산".repeat(164));
-        assert_eq!(line_of(&text, Some("needle")), (expected.as_str(), true, true));
-        assert_eq!(line_of("a needle", Some("needle")), ("a needle", false, false));
+        assert_eq!(&text[line_of(&text, Some("needle"))], expected);
+        assert_eq!(line_of("a needle", Some("needle")), 0..8);
     }
 }

@@ -55,6 +55,16 @@ pub enum Event {
     GroupDeleted { group: String },
     /// The first member with this client id has joined the group. The name omits the numbers at the end of the id.
     ApplicationJoined { group: String, application: String },
+    /// A SCRAM credential was created or replaced.
+    PasswordSet { user: String, mechanism: String },
+    /// A SCRAM credential was deleted.
+    PasswordDeleted { user: String, mechanism: String },
+    /// An ACL was created. `rule` has its other fields, such as `ALLOW READ TOPIC:LITERAL:orders host=*`.
+    AclCreated { principal: String, rule: String },
+    /// An ACL was deleted.
+    AclDeleted { principal: String, rule: String },
+    /// A quota was set, or removed if it has no value. An example of `entity` is `client-id=<default>,user=shop`.
+    QuotaChanged { entity: String, name: String, to: Option<String> },
     /// A broker has registered for the first time.
     BrokerAdded { broker: i32 },
     /// A new process of a broker has registered.
@@ -146,7 +156,13 @@ impl Event {
             Event::SettingChanged { owner: SettingOwner::Topic(_) | SettingOwner::Group(_), .. } => {
                 allows_all(Operation::Describe) && allows_all(Operation::DescribeConfigs)
             }
-            Event::SettingChanged { .. } => permissions.allows(Operation::DescribeConfigs, ResourceType::Cluster, ""),
+            Event::PasswordSet { .. }
+            | Event::PasswordDeleted { .. }
+            | Event::AclCreated { .. }
+            | Event::AclDeleted { .. } => permissions.allows(Operation::Describe, ResourceType::Cluster, ""),
+            Event::SettingChanged { .. } | Event::QuotaChanged { .. } => {
+                permissions.allows(Operation::DescribeConfigs, ResourceType::Cluster, "")
+            }
             _ => allows_all(Operation::Describe),
         }
     }

@@ -7,6 +7,7 @@ use protocol::Uuid;
 use protocol::messages::{ConfigRecord, MetadataRecord, RegisterBrokerRecord};
 use quorum::PastBatch;
 
+use super::access::AccessHistory;
 use super::{CHANGES_MAX, Event, SettingOwner, shortened};
 
 /// A change in the metadata log. Its offset is equal on all brokers.
@@ -32,6 +33,7 @@ pub(super) struct History {
     settings: BTreeMap<SettingOwner, BTreeMap<String, String>>,
     incarnations: BTreeMap<i32, Uuid>,
     witness: Option<i32>,
+    access: AccessHistory,
     /// The topic whose records continue the last change.
     growing: Option<Uuid>,
     /// The state to which an abort of the open transaction returns (KIP-868).
@@ -96,7 +98,7 @@ impl History {
             MetadataRecord::BeginTransaction(_) => self.before_transaction = Some(Box::new(self.clone())),
             MetadataRecord::EndTransaction(_) => self.before_transaction = None,
             MetadataRecord::AbortTransaction(_) => *self = *self.before_transaction.take()?,
-            _ => {}
+            other => return self.access.apply(&other),
         }
         None
     }

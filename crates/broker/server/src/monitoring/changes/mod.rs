@@ -7,6 +7,7 @@
 //!
 //! A broker reads the log and asks the other brokers only when a viewer requests the list.
 
+mod access;
 mod event;
 mod groups;
 mod history;

@@ -24,6 +24,10 @@ pub(super) enum Target {
     /// AlterConfigs also removes the settings that it does not name.
     AllSettings(SettingOwner),
     RemovedBroker(String),
+    Password(String),
+    /// The ACLs of a principal.
+    Acls(String),
+    Quotas(String),
 }
 
 /// A successful request for a change of the metadata.
@@ -142,6 +146,9 @@ fn targets_of(event: &Event) -> (Vec<Target>, Option<&str>) {
         Event::TopicCreated { topic, .. } => Target::NewTopic(topic.clone()),
         Event::TopicDeleted { topic } => Target::DeletedTopic(topic.clone()),
         Event::PartitionsAdded { topic, .. } => Target::Partitions(topic.clone()),
+        Event::PasswordSet { user, .. } | Event::PasswordDeleted { user, .. } => Target::Password(user.clone()),
+        Event::AclCreated { principal, .. } | Event::AclDeleted { principal, .. } => Target::Acls(principal.clone()),
+        Event::QuotaChanged { entity, .. } => Target::Quotas(entity.clone()),
         Event::BrokerRemoved { broker } | Event::WitnessRemoved { witness: broker } => {
             Target::RemovedBroker(broker.to_string())
         }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use protocol::ApiKey;
 
+use super::access::entity_text;
 use super::notes::{Author, Target};
 use super::{CHANGES_MAX, Change, ChangeLog, Event, SettingOwner, author_name, shortened};
 use crate::security::audit::{self, Describe, Entries, Entry, Origin, Outcome, Resource, Setting, SettingOperation};
@@ -22,6 +23,10 @@ pub(crate) fn is_noted(key: ApiKey) -> bool {
             | ApiKey::DELETE_GROUPS
             | ApiKey::OFFSET_DELETE
             | ApiKey::UNREGISTER_BROKER
+            | ApiKey::ALTER_USER_SCRAM_CREDENTIALS
+            | ApiKey::CREATE_ACLS
+            | ApiKey::DELETE_ACLS
+            | ApiKey::ALTER_CLIENT_QUOTAS
     )
 }
 
@@ -81,6 +86,9 @@ fn targets(change: audit::Change, resource: Resource) -> Vec<(Target, Option<Str
         (C::DeleteTopic, Resource::Topic { name }) => Some(Target::DeletedTopic(name)),
         (C::AddPartitions { .. }, Resource::Topic { name }) => Some(Target::Partitions(name)),
         (C::Unregister, Resource::Broker { name }) => Some(Target::RemovedBroker(name)),
+        (_, Resource::User { name }) => Some(Target::Password(shortened(&name))),
+        (_, Resource::Acl(acl)) => acl.principal.as_deref().map(shortened).map(Target::Acls),
+        (_, Resource::QuotaEntity { entity }) => Some(Target::Quotas(entity_text(&entity))),
         (C::ReplaceSettings { .. }, resource) => owner(resource).map(Target::AllSettings),
         (C::AlterSettings { settings }, resource) => {
             let Some(owner) = owner(resource) else { return Vec::new() };

@@ -2,6 +2,7 @@
 
 use config::keys::broker::{SASL_ENABLED_MECHANISMS, SSL_CLIENT_AUTH};
 use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
+use protocol::scram::ScramMechanism;
 use sasl::server::Mechanism;
 
 /// How viewers log in.
@@ -107,12 +108,21 @@ fn requires_certificate(config: &BrokerConfig, listener: &Listener) -> bool {
 
 /// If the listener requires a certificate too, only HTTPS can demand both.
 fn accepts_passwords(config: &BrokerConfig, listener: &Listener) -> bool {
-    let (values, key) = (config.values(), SASL_ENABLED_MECHANISMS);
-    let mechanisms = values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key));
-    let mut mechanisms = mechanisms.unwrap_or_default().split(',').filter_map(|name| Mechanism::from_name(name.trim()));
-    has_sasl(listener)
-        && mechanisms.any(|mechanism| mechanism != Mechanism::OAuthBearer)
+    mechanisms(config, listener).iter().any(|mechanism| *mechanism != Mechanism::OAuthBearer)
         && (config.monitoring.http_uses_tls || !requires_certificate(config, listener))
+}
+
+fn mechanisms(config: &BrokerConfig, listener: &Listener) -> Vec<Mechanism> {
+    let (values, key) = (config.values(), SASL_ENABLED_MECHANISMS);
+    let names =
+        values.own_text_of_listener(&listener.name, key).or_else(|| values.text(key)).filter(|_| has_sasl(listener));
+    names.unwrap_or_default().split(',').filter_map(|name| Mechanism::from_name(name.trim())).collect()
+}
+
+/// Returns the SCRAM mechanisms that at least one listener for clients accepts.
+pub fn scram_mechanisms(config: &BrokerConfig) -> Vec<ScramMechanism> {
+    let enabled = Vec::from_iter(config.network.listeners.iter().flat_map(|listener| mechanisms(config, listener)));
+    ScramMechanism::ALL.into_iter().filter(|scram| enabled.contains(&Mechanism::Scram(*scram))).collect()
 }
 
 #[cfg(test)]

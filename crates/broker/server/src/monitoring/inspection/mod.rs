@@ -23,7 +23,7 @@ use protocol::{ApiKey, Principal};
 
 pub use crate::monitoring::changes::{Change, Changes, Event, SettingOwner};
 pub use login::{BASIC_CHALLENGE, Credential, LoginError, basic_login};
-pub use login_mode::{LoginMode, NoLogin, is_secured};
+pub use login_mode::{LoginMode, NoLogin, is_secured, scram_mechanisms};
 pub use send::{CLIENT_ID, SendError};
 
 use crate::Broker;

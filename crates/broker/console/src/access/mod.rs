@@ -1,0 +1,153 @@
+//! Users, ACLs and quotas. A list needs the permission of Kafka's request for it. Each change is a Kafka request of the viewer.
+
+mod acl_change;
+mod acl_effects;
+mod acls;
+pub(crate) mod korean;
+mod quota_change;
+mod quotas;
+mod user_change;
+mod users;
+
+use authorizer::CLUSTER_NAME;
+
+use crate::context::Permission;
+use crate::prelude::*;
+
+/// The permissions that a change needs. Its preview reveals the present state, so it also needs the permission of the list.
+type Needs = [Permission<'static>; 2];
+
+const ALTER: Needs = [on_cluster(Operation::Alter), on_cluster(Operation::Describe)];
+const ALTER_CONFIGS: Needs = [on_cluster(Operation::AlterConfigs), on_cluster(Operation::DescribeConfigs)];
+
+pub(crate) fn routes(routes: &mut Routes) {
+    users::routes(routes);
+    user_change::routes(routes);
+    acls::routes(routes);
+    acl_change::routes(routes);
+    quotas::routes(routes);
+    quota_change::routes(routes);
+}
+
+const fn on_cluster(operation: Operation) -> Permission<'static> {
+    (operation, ResourceType::Cluster, CLUSTER_NAME)
+}
+
+fn require(cx: &Context, needs: &[Permission]) -> Result<()> {
+    needs.iter().try_for_each(|(operation, kind, name)| cx.require(*operation, *kind, name))
+}
+
+fn may_change(cx: &Context, needs: &Needs) -> bool {
+    !cx.is_readonly() && require(cx, needs).is_ok()
+}
+
+#[derive(Clone, Deserialize, JsonSchema)]
+struct ListQuery {
+    /// Only rows with a name that contains this, and the wildcards, prefixes and defaults that apply to it.
+    q: Option<String>,
+    /// The number of the first row, from 1.
+    from: Option<usize>,
+    /// The number of rows: 50 by default, at most 1,000.
+    limit: Option<usize>,
+}
+
+impl ListQuery {
+    fn text(&self) -> &str {
+        self.q.as_deref().unwrap_or_default().trim()
+    }
+
+    /// Returns a table with its filter and its pages, or the text for an empty list.
+    fn render(&self, cx: &Context, paging: &Paging, table: Markup, empty: Markup) -> Markup {
+        html! {
+            @if paging.total == 0 && self.text().is_empty() { div.empty { (empty) } } @else {
+                form.fields {
+                    (ui::input(t!(cx, "Name"), "q", self.text(), None).kind("search"))
+                    button { (t!(cx, "Filter list")) }
+                }
+                @if paging.total > 0 { (table) } @else { p { (t!(cx, "No name contains “{text}”.", text = name(self.text()))) } }
+                (ui::pages(cx, paging))
+            }
+        }
+    }
+}
+
+/// Returns a tab. An error stays below the tabs, because the viewer may have the permission for another tab.
+fn list_page(cx: &Context, current: &Url, action: Markup, content: Result<Markup>) -> Response {
+    let tabs = [(t!(cx, "Users"), urls::users()), (t!(cx, "ACLs"), urls::acls()), (t!(cx, "Quotas"), urls::quotas())];
+    let tabs = tabs.map(|(label, url)| Tab { label, is_current: url == *current, url, count: None });
+    let title = html! { @for tab in tabs.iter().filter(|tab| tab.is_current) { (tab.label) } };
+    let status = content.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK);
+    let body = html! {
+        div.head { h1 { (title) } (action) }
+        (ui::tabs(t!(cx, "Access"), tabs))
+        section { (content.unwrap_or_else(|error| ui::error_text(cx, &error))) }
+    };
+    Page::new(Section::Access, title, body).status(status).respond(cx)
+}
+
+fn change_page(cx: &Context, title: Markup, needs: &Needs, error: Option<&Error>, content: Markup) -> Response {
+    let body = html! { h1 { (title) } (ui::obstacle(cx, needs).unwrap_or(content)) };
+    Page::new(Section::Access, title, body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(cx)
+}
+
+/// The effects of a change of a user, an ACL or quotas.
+#[derive(Default, Serialize, JsonSchema)]
+#[schemars(rename = "AccessChange")]
+struct Outcome {
+    /// False for a dry run.
+    applied: bool,
+    /// The effects as sentences.
+    #[serde(serialize_with = "sentences")]
+    #[schemars(with = "Vec<String>")]
+    effects: Vec<(Tone, Markup)>,
+    /// Whether the viewer could not undo the change. It then needs `accept_lockout`.
+    locks_out: bool,
+    /// The same change as command lines. The shell variable `PASSWORD` stands for a password.
+    command: String,
+}
+
+fn sentences<S: serde::Serializer>(effects: &[(Tone, Markup)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(effects.iter().map(|(_, text)| plain(text)))
+}
+
+/// The form below a preview.
+#[derive(Deserialize)]
+struct Consent {
+    #[serde(default)]
+    accept_lockout: bool,
+}
+
+impl Outcome {
+    /// The state can have changed since the preview, so the confirmation checks this again.
+    fn check_lockout(&self, cx: &Context, is_accepted: bool) -> Result<()> {
+        if !self.locks_out || is_accepted {
+            return Ok(());
+        }
+        let text = t!(
+            cx,
+            "Nothing was changed, because you would lock yourself out. Accept that in a new preview, or send `accept_lockout`."
+        );
+        Err(Error::conflict(text).field("accept_lockout"))
+    }
+
+    fn render(&self, cx: &Context) -> Markup {
+        html! {
+            ul.effects { @for (tone, text) in &self.effects { li class=[tone.class()] { (text) } } }
+            p { (t!(cx, "Same change from a terminal:")) }
+            (ui::code(cx, &self.command))
+        }
+    }
+
+    /// Returns the effects with the form that confirms them.
+    fn preview(&self, cx: &Context, button: Markup, back: &Url) -> Markup {
+        let fields = html! {
+            @if self.locks_out { (checkbox(t!(cx, "I accept that I lock myself out"), "accept_lockout", false, true)) }
+            p.row { (button) a href=(back) { (t!(cx, "Cancel")) } }
+        };
+        html! { section.preview { (self.render(cx)) (ui::post_form(cx, &cx.here(), "fields tall", fields)) } }
+    }
+}
+
+fn checkbox(label: Markup, field: &str, is_checked: bool, is_required: bool) -> Markup {
+    html! { label.check { input type="checkbox" name=(field) value="true" checked[is_checked] required[is_required]; " " (label) } }
+}

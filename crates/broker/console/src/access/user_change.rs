@@ -1,0 +1,286 @@
+//! Creates and deletes users, and changes their passwords. A password occurs only in the body of a request, and in no response.
+
+use protocol::messages::AlterUserScramCredentialsRequest;
+use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
+use server::monitoring::inspection::scram_mechanisms;
+
+use super::users::{credentials, is_super_user};
+use super::{ALTER, Consent, Outcome, change_page, require};
+use crate::prelude::*;
+use crate::sessions::random_secret;
+use crate::topics::{check, only, send, unanswered, until_published};
+
+const NAME_BYTES_MAX: usize = 255;
+const PASSWORD_BYTES_MAX: usize = 1024;
+
+/// Mechanisms with their iterations.
+type Credentials = Vec<(ScramMechanism, i32)>;
+
+pub(super) fn routes(routes: &mut Routes) {
+    routes.page("/users/new", show_creation);
+    routes.form("/users/new", submit_creation);
+    routes.create("/users", Doc("createUser", "Creates a user with a SCRAM password."), create);
+    let path = "/users/{name}/password";
+    routes.page(path, show_password);
+    routes.form(path, submit_password);
+    routes.json(Method::PUT, path, Doc("changePassword", "Replaces all SCRAM passwords of a user."), change_password);
+    routes.page("/users/{name}/delete", show_deletion);
+    routes.form("/users/{name}/delete", submit_deletion);
+    routes.json(Method::DELETE, "/users/{name}", Doc("deleteUser", "Deletes all SCRAM passwords of a user."), delete);
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewUser {
+    /// Without `User:`.
+    name: String,
+    password: String,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewPassword {
+    password: String,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct UserDeletion {
+    /// Only returns the effects.
+    #[serde(default)]
+    dry_run: bool,
+    /// Permits the deletion of the viewer's own user.
+    #[serde(default)]
+    accept_lockout: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Form {
+    name: String,
+    password: String,
+    repeated: String,
+}
+
+impl Form {
+    fn password(&self, cx: &Context) -> Result<String> {
+        let differs = || Error::invalid(t!(cx, "The two passwords differ. Enter them again.")).field("repeated");
+        (self.password == self.repeated).then(|| self.password.clone()).ok_or_else(differs)
+    }
+}
+
+/// Returns the credentials of the user in the address.
+fn existing(cx: &Context) -> Result<Credentials> {
+    require(cx, &ALTER)?;
+    Some(credentials(&cx.inspector().image(), cx.name())).filter(|all| !all.is_empty()).ok_or_else(|| {
+        Error::not_found(t!(
+            cx,
+            "There is no user named “{user}”. [Show all users](url).",
+            user = name(cx.name()),
+            url = urls::users()
+        ))
+    })
+}
+
+/// A new user gets the mechanisms of the listeners. If they have none yet, it gets all.
+fn initial(cx: &Context) -> Credentials {
+    let enabled = scram_mechanisms(&cx.inspector().config());
+    let chosen = ScramMechanism::ALL.into_iter().filter(|mechanism| enabled.is_empty() || enabled.contains(mechanism));
+    chosen.map(|mechanism| (mechanism, ITERATIONS_MIN)).collect()
+}
+
+fn is_viewer(cx: &Context) -> bool {
+    cx.has_login() && cx.viewer().principal.name() == cx.name()
+}
+
+fn command(cx: &Context, user: &str) -> Command {
+    Command::new(cx, "configs").flag("--alter").option("--user", user)
+}
+
+fn password_commands(cx: &Context, user: &str, credentials: &Credentials) -> String {
+    let lines = credentials.iter().map(|(mechanism, iterations)| {
+        format!(
+            "{} --add-config \"{}=[iterations={iterations},password=${{PASSWORD:?}}]\"",
+            command(cx, user),
+            mechanism.name()
+        )
+    });
+    Vec::from_iter(lines).join("\n")
+}
+
+fn node_warning(cx: &Context) -> Option<(Tone, Markup)> {
+    let text =
+        t!(cx, "If brokers sign in to each other as this user, their new connections fail and replication can stop.");
+    let is_ordinary = cx.inspector().config().authorization.is_some() && is_super_user(cx, cx.name()) == Some(false);
+    (!is_ordinary).then_some((Tone::Warning, text))
+}
+
+fn creation_effects(cx: &Context, user: &str) -> Outcome {
+    let text = match cx.inspector().config().authorization {
+        Some(_) => t!(cx, "[ACLs](url) decide what the user may do.", url = urls::acls()),
+        None => t!(cx, "This broker checks no [ACLs](url), so the user may do everything.", url = urls::acls()),
+    };
+    Outcome {
+        effects: vec![(Tone::Plain, text)],
+        command: password_commands(cx, user, &initial(cx)),
+        ..Outcome::default()
+    }
+}
+
+fn password_effects(cx: &Context, credentials: &Credentials) -> Outcome {
+    let effects = [
+        Some((Tone::Plain, t!(cx, "New connections need the new password. Open connections continue."))),
+        is_viewer(cx)
+            .then(|| (Tone::Warning, t!(cx, "This is your own user. You must sign in again with the new password."))),
+        node_warning(cx),
+    ];
+    let command = password_commands(cx, cx.name(), credentials);
+    Outcome { effects: effects.into_iter().flatten().collect(), command, ..Outcome::default() }
+}
+
+fn deletion_effects(cx: &Context, credentials: &Credentials) -> Outcome {
+    let locks_out = is_viewer(cx);
+    let effects = [
+        Some((Tone::Critical, t!(cx, "**Deletes all SCRAM passwords of the user.** You cannot undo this."))),
+        locks_out.then(|| (Tone::Critical, t!(cx, "**You lock yourself out:** you are signed in as this user."))),
+        node_warning(cx),
+        Some((Tone::Plain, t!(cx, "Its ACLs, quotas, delegation tokens and open connections remain."))),
+    ];
+    let lines =
+        credentials.iter().map(|(it, _)| command(cx, cx.name()).option("--delete-config", it.name()).to_string());
+    let command = Vec::from_iter(lines).join("\n");
+    Outcome { applied: false, effects: effects.into_iter().flatten().collect(), locks_out, command }
+}
+
+/// Kafka permits a single change of a user in each request, so each mechanism has its own.
+async fn alter(cx: &Context, mechanism: ScramMechanism, request: AlterUserScramCredentialsRequest) -> Result<()> {
+    let result = only(cx, send(cx, &request).await?.results)?;
+    let outcome = t!(cx, "The change failed for {mechanism}.", mechanism = mechanism.name());
+    check(&outcome, result.error_code, result.error_message.as_deref())
+}
+
+async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentials) -> Result<()> {
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
+        return Err(Error::invalid(t!(cx, "Enter a password of 1 to 1,024 bytes.")).field("password"));
+    }
+    for &(mechanism, iterations) in credentials {
+        let (name, password) = (user.to_owned(), password.to_owned());
+        let salt = random_secret(&*cx.inspector().host().random).into_bytes();
+        let hashing = tokio::task::spawn_blocking(move || {
+            let salted_password =
+                mechanism.salted_password(password.as_bytes(), &salt, iterations.unsigned_abs()).into();
+            ScramCredentialUpsertion {
+                name,
+                mechanism: mechanism.code(),
+                iterations,
+                salt: salt.into(),
+                salted_password,
+            }
+        });
+        let upsertion = hashing.await.map_err(|error| unanswered(cx, error))?;
+        let salt = upsertion.salt.clone();
+        alter(cx, mechanism, AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() })
+            .await?;
+        until_published(cx, |image| image.security.scram(mechanism.code(), user).is_some_and(|it| it.salt == salt))
+            .await;
+    }
+    Ok(())
+}
+
+async fn create(cx: Context, input: NewUser) -> Result<Outcome> {
+    require(&cx, &ALTER)?;
+    let user = input.name.trim();
+    if !(1..=NAME_BYTES_MAX).contains(&user.len()) || user.starts_with("User:") {
+        return Err(Error::invalid(t!(cx, "Enter a name of 1 to 255 bytes, without `User:`.")).field("name"));
+    }
+    if !credentials(&cx.inspector().image(), user).is_empty() {
+        let text =
+            t!(cx, "This user exists already. [Change its password](url).", url = urls::user(user).join("password"));
+        return Err(Error::conflict(text).field("name"));
+    }
+    store(&cx, user, &input.password, &initial(&cx)).await?;
+    Ok(Outcome { applied: true, ..creation_effects(&cx, user) })
+}
+
+async fn change_password(cx: Context, input: NewPassword) -> Result<Outcome> {
+    let credentials = existing(&cx)?;
+    store(&cx, cx.name(), &input.password, &credentials).await?;
+    Ok(Outcome { applied: true, ..password_effects(&cx, &credentials) })
+}
+
+async fn delete(cx: Context, input: UserDeletion) -> Result<Outcome> {
+    let all = existing(&cx)?;
+    let outcome = deletion_effects(&cx, &all);
+    if input.dry_run {
+        return Ok(outcome);
+    }
+    outcome.check_lockout(&cx, input.accept_lockout)?;
+    for (mechanism, _) in all {
+        let deletions = vec![ScramCredentialDeletion { name: cx.name().to_owned(), mechanism: mechanism.code() }];
+        alter(&cx, mechanism, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await?;
+    }
+    until_published(&cx, |image| credentials(image, cx.name()).is_empty()).await;
+    Ok(Outcome { applied: true, ..outcome })
+}
+
+fn password_form(cx: &Context, first: Markup, outcome: &Outcome, button: Markup, error: Option<&Error>) -> Markup {
+    let fields = html! {
+        (first)
+        @for (label, field) in [(t!(cx, "Password"), "password"), (t!(cx, "Password again"), "repeated")] {
+            (ui::input(label, field, "", error).kind("password").attribute("autocomplete", "new-password").required())
+        }
+        (ui::form_error(error))
+        section { (outcome.render(cx)) }
+        p.row { button.main { (button) } a href=(urls::users()) { (t!(cx, "Cancel")) } }
+    };
+    ui::post_form(cx, &cx.here(), "fields tall", fields)
+}
+
+fn creation_page(cx: &Context, user: &str, error: Option<&Error>) -> Response {
+    let field = ui::input(t!(cx, "Name"), "name", user, error).attribute("autocomplete", "off").required();
+    let form = password_form(cx, field.render(), &creation_effects(cx, "NAME"), t!(cx, "Create user"), error);
+    change_page(cx, t!(cx, "Create user"), &ALTER, error, form)
+}
+
+async fn show_creation(cx: Context, _: NoInput) -> Result<Response> {
+    Ok(creation_page(&cx, "", None))
+}
+
+async fn submit_creation(cx: Context, form: Form) -> Result<Response> {
+    let attempt =
+        async { create(cx.clone(), NewUser { name: form.name.clone(), password: form.password(&cx)? }).await };
+    Ok(attempt.await.map_or_else(|error| creation_page(&cx, &form.name, Some(&error)), |_| redirect(urls::users())))
+}
+
+fn password_title(cx: &Context) -> Markup {
+    t!(cx, "Change the password of {user}", user = name(cx.name()))
+}
+
+fn password_page(cx: &Context, error: Option<&Error>) -> Result<Response> {
+    let form = password_form(cx, html! {}, &password_effects(cx, &existing(cx)?), t!(cx, "Change password"), error);
+    Ok(change_page(cx, password_title(cx), &ALTER, error, form))
+}
+
+async fn show_password(cx: Context, _: NoInput) -> Result<Response> {
+    password_page(&cx, None)
+}
+
+async fn submit_password(cx: Context, form: Form) -> Result<Response> {
+    let attempt = async { change_password(cx.clone(), NewPassword { password: form.password(&cx)? }).await };
+    if let Err(error) = attempt.await {
+        return password_page(&cx, Some(&error));
+    }
+    let text = t!(cx, "The password was changed. [Show all users](url).", url = urls::users());
+    Ok(change_page(&cx, password_title(&cx), &ALTER, None, html! { p.note role="status" { (text) } }))
+}
+
+async fn show_deletion(cx: Context, _: NoInput) -> Result<Response> {
+    let button = html! { button.delete { (t!(cx, "Delete user")) } };
+    let preview = deletion_effects(&cx, &existing(&cx)?).preview(&cx, button, &urls::users());
+    Ok(change_page(&cx, t!(cx, "Delete user {user}", user = name(cx.name())), &ALTER, None, preview))
+}
+
+async fn submit_deletion(cx: Context, Consent { accept_lockout }: Consent) -> Result<Response> {
+    delete(cx, UserDeletion { dry_run: false, accept_lockout }).await.map(|_| redirect(urls::users()))
+}
