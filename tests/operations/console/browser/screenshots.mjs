@@ -4,15 +4,15 @@ import { launch } from "./chromium.mjs"
 const [base, folder, kind] = process.argv.slice(2)
 const pictures = {
   console: [
-    { name: "console-overview", path: "/", height: 800 },
-    { name: "console-topic", path: "/topics/orders", height: 609, colorScheme: "dark" },
-    { name: "console-group", path: "/groups/invoice-export", height: 535 },
+    { name: "console-overview", path: "/", height: 690 },
+    { name: "console-topic", path: "/topics/orders", height: 592, colorScheme: "dark" },
+    { name: "console-group", path: "/groups/invoice-export", height: 529 },
     { name: "console-group-phone", path: "/groups/invoice-export", width: 390, height: 680, locale: "ko" },
     { name: "console-acls", path: "/acls", height: 570 },
   ],
   demo: [
-    { name: "demo", path: "/", width: 1200, height: 790 },
-    { name: "demo.ko", path: "/", width: 1200, height: 790, locale: "ko", timezoneId: "Asia/Seoul" },
+    { name: "demo", path: "/", width: 1200, height: 672 },
+    { name: "demo.ko", path: "/", width: 1200, height: 672, locale: "ko", timezoneId: "Asia/Seoul" },
   ],
 }[kind]
 
