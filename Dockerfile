@@ -20,10 +20,10 @@ FROM debian:bookworm-slim AS system
 RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates curl libstdc++6 netcat-openbsd && rm -r /var/lib/apt/lists/*
 
 FROM system
-COPY --from=duckdb --chmod=755 /packages/duckdb_cli/duckdb /usr/local/bin/
+COPY --from=duckdb /packages/duckdb_cli/duckdb /usr/local/bin/
 COPY --from=programs /yeoul /yeoul-lake /usr/local/bin/
-COPY --chmod=755 packaging/image /usr/local/lib/yeoul
-RUN /usr/local/lib/yeoul/setup
+COPY packaging/image /usr/local/lib/yeoul
+RUN chmod -R 755 /usr/local/lib/yeoul && /usr/local/lib/yeoul/setup
 # The user of apache/kafka and confluentinc/cp-kafka, so that their volumes stay writable.
 USER 1000:1000
 # There is no VOLUME, because it would add an anonymous volume beside the volume of the user.

@@ -645,6 +645,7 @@ fn greet(server: &Server, reads_environment: bool, data: &str) {
             clients(advertised.protocol)
         );
     } else {
+        let console = console.map(|url| format!("{url}{}", container::console_note(server.http_address())));
         let (other_address, console) = (other_address.as_deref(), console.as_deref());
         crate::logging::print(&greeting(
             &program(),

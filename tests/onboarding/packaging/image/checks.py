@@ -4,7 +4,7 @@ from tests.harness.checks import check
 from tests.onboarding.packaging.image import commands, compose, testcontainers, variables, volumes
 from tests.onboarding.packaging.image.build import Builder
 from tests.onboarding.packaging.image.engine import Project
-from tests.replication.faults.network import enter_new_namespace
+from tests.replication.faults.network import enter_new_namespace, ip
 
 
 def check_images(suite, home):
@@ -13,6 +13,7 @@ def check_images(suite, home):
     if not suite.step("the image builds", lambda: images.update(full=builder.full())):
         return
     enter_new_namespace()
+    ip("address add 10.1.0.1/32 dev lo")  # With only 127.0.0.1, librdkafka resolves no IPv4 address.
     for area in (commands, variables, volumes, testcontainers, compose):
         for action in area.CHECKS + area.NIGHTLY_CHECKS:
             step = suite.step if action in area.CHECKS else suite.nightly_step

@@ -1,11 +1,12 @@
 """The programs in the image, and the commands with which Compose files call them."""
 
+import json
 import os
 import re
 import signal
 
 from tests.harness.broker import START_SECONDS_MAX
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import same, wait_until
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import PORTS, console_status, read, write
 
@@ -14,6 +15,7 @@ def kafkas_scripts_and_sql_work(project):
     same((project.image.config["User"], list(project.image.config["ExposedPorts"])), ("1000:1000", ["9092/tcp"]))
     broker = project.start(command=["--override", "advertised.listeners=PLAINTEXT://broker:9092"]).healthy()
     broker.said("/data is on no named volume")
+    broker.said("set YEOUL_CONSOLE_PASSWORD")
     script = "cub kafka-ready -b broker:9092 1 120 && kafka-topics --bootstrap-server broker:9092 --create --topic events"
     project.start("setup", command=["bash", "-c", script]).ends(0, "Created topic events.")
     for program in ("./opt/kafka/bin/kafka-topics.sh", "kafka-topics.sh", "/bin/kafka-topics", "/opt/bitnami/kafka/bin/kafka-topics.sh"):
@@ -33,9 +35,15 @@ def the_demo_prints_the_login_of_its_console(project):
     run("curl", "--fail", "http://127.0.0.1:8081/subjects")
     write("a")
     same(read(), ["a"])
+    answer = run("curl", "--fail-with-body", "-u", f"admin:{password}", "http://127.0.0.1:9095/api/v1/sql?q=select+count(*)+from+events")
+    same(int(json.loads(answer)["rows"][0][0]), 1)
+    demo.stop()
+
+
+def the_commands_that_the_demo_suggests_work(project):
+    demo = project.start(command=["demo"]).healthy()
     commands = re.findall(r"^  (yeoul .*)", demo.log(), re.MULTILINE)
     same([bool(demo.call(command)) for command in commands], [True] * 3)
-    demo.stop()
 
 
 def the_lake_writes_to_its_volume(project):
@@ -63,4 +71,5 @@ def a_node_that_hangs_is_unhealthy(project):
 
 
 CHECKS = [kafkas_scripts_and_sql_work, the_demo_prints_the_login_of_its_console]
-NIGHTLY_CHECKS = [the_lake_writes_to_its_volume, debian_has_the_programs_of_usual_health_checks, a_node_that_hangs_is_unhealthy]
+NIGHTLY_CHECKS = [the_commands_that_the_demo_suggests_work, the_lake_writes_to_its_volume, debian_has_the_programs_of_usual_health_checks,
+                  a_node_that_hangs_is_unhealthy]

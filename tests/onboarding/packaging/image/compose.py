@@ -52,9 +52,20 @@ def two_brokers_and_a_witness_survive_the_failure_of_each(project):
     survives_each_failure(project, "two-brokers-and-witness.yaml", "localhost:9092,localhost:9192")
 
 
+def a_node_replaces_its_lost_volume(project):
+    services, containers = up(project, "three-nodes.yaml")
+    write("first")
+    containers["broker-3"].stop()
+    node = project.start("broker-3", **services["broker-3"] | {"volumes": ["new:/data"], "command": ["--replace"]})
+    node.said("replacing node 3: complete")
+    node.healthy().call("yeoul status --bootstrap-server broker-1:19092")
+    same(read(), ["first"])
+
+
 def docker_compose_accepts_the_files(_):
     same([run("docker-compose", "--file", file, "config", "--quiet") for file in FOLDER.glob("*.yaml")], [""] * 3)
 
 
 CHECKS = [one_node_serves_the_host_and_other_containers]
-NIGHTLY_CHECKS = [three_nodes_survive_the_failure_of_each, two_brokers_and_a_witness_survive_the_failure_of_each, docker_compose_accepts_the_files]
+NIGHTLY_CHECKS = [three_nodes_survive_the_failure_of_each, two_brokers_and_a_witness_survive_the_failure_of_each, a_node_replaces_its_lost_volume,
+                  docker_compose_accepts_the_files]

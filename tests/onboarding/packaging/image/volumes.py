@@ -55,7 +55,7 @@ def the_data_of_a_zookeeper_cluster_stays_untouched(project):
     volume = project.volume("kafka")
     (volume / "meta.properties").write_text("version=0\nbroker.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")
     run("chown", "-R", "1000", volume)
-    project.start(volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).ends(1, "meta.properties")
+    project.start(volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).ends(1, "Mount a new volume")
     same([file.name for file in volume.glob("[!.]*")], ["meta.properties"])
 
 

@@ -3,6 +3,7 @@
 pub mod listeners;
 pub mod volumes;
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use config::keys::broker::*;
@@ -35,6 +36,16 @@ pub fn mounted_file() -> Option<&'static Path> {
 /// Returns the password that opens the console to the host.
 pub fn console_password() -> Option<String> {
     variable("YEOUL_CONSOLE_PASSWORD")
+}
+
+/// Returns a remark for the greeting if the host cannot reach a console at this address, and else nothing.
+pub fn console_note(address: Option<SocketAddr>) -> &'static str {
+    let is_hidden = is_inside() && address.is_some_and(|address| address.ip().is_loopback());
+    if is_hidden {
+        " (only inside the container. For the host, set YEOUL_CONSOLE_PASSWORD and publish this port)"
+    } else {
+        ""
+    }
 }
 
 /// Adds the listeners and the log directory to the settings of the user. `data` is the directory for a container without a volume.

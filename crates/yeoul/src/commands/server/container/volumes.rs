@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use config::keys::broker::{LOG_DIR, LOG_DIRS};
+use config::keys::broker::{LOG_DIR, LOG_DIRS, PROCESS_ROLES};
 use config::{BrokerConfig, Properties};
 use storage::files::meta_properties;
 
@@ -81,7 +81,7 @@ fn is_anonymous(source: &str) -> bool {
 /// Sets `log.dirs`.
 ///
 /// # Errors
-/// If several directories are possible, or the existing data belongs to another user.
+/// If several directories are possible, or the existing data belongs to another user or needs ZooKeeper.
 pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     let mounts = Mounts::read()?;
     let configured = paths(properties.text(LOG_DIRS).or(properties.text(LOG_DIR)));
@@ -90,6 +90,10 @@ pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     // Compose files of other images mount scripts and samples at /data.
     let is_for_records = configured.is_empty() || entries(data).all(|entry| entry.ends_with("lost+found"));
     let dirs = choose(&mounts, &configured, existing, is_for_records.then_some(data))?;
+    // A broker that has migrated from ZooKeeper keeps its old file, and gets its topics from the controllers.
+    if properties.text(PROCESS_ROLES).map(str::trim) != Some("broker") {
+        dirs.iter().try_for_each(|dir| refuse_zookeeper_data(dir))?;
+    }
     dirs.iter().try_for_each(|dir| check_owner(dir))?;
     if !configured.is_empty() && dirs != configured {
         let (hint, unused) = ("remove KAFKA_LOG_DIRS, or mount the volume there", listed(&configured));
@@ -162,6 +166,19 @@ fn log_dirs_in(dir: &Path, depth: usize) -> Vec<PathBuf> {
     }
     let Some(depth) = depth.checked_sub(1) else { return Vec::new() };
     entries(dir).filter(|entry| !entry.ends_with("lost+found")).flat_map(|entry| log_dirs_in(&entry, depth)).collect()
+}
+
+/// ZooKeeper has the topics of such a directory. A new controller would know none of them, and the node would set all partitions aside.
+fn refuse_zookeeper_data(dir: &Path) -> Result<(), String> {
+    let file = dir.join(meta_properties::NAME);
+    if !fs::read_to_string(&file).is_ok_and(|text| text.lines().any(|line| line.trim() == "version=0")) {
+        return Ok(());
+    }
+    Err(format!(
+        "{} belongs to a broker that keeps its topics in ZooKeeper, which Yeoul cannot read. Nothing was changed. \
+         Mount a new volume, or first migrate the cluster to KRaft with Apache Kafka",
+        file.display()
+    ))
 }
 
 /// Bitnami's image has another user, and some Compose files run Kafka as root.
