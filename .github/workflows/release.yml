@@ -61,7 +61,11 @@ jobs:
           buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
           for suffix in "" -minimal; do
             buildah manifest create "list$suffix"
-            for file in *-image"$suffix".tar.gz; do buildah manifest add "list$suffix" "docker-archive:$file"; done
+            for file in *-image"$suffix".tar.gz; do
+              unpacked=$RUNNER_TEMP/${file%.gz}
+              gunzip <"$file" >"$unpacked"
+              buildah manifest add "list$suffix" "docker-archive:$unpacked"
+            done
             buildah manifest push --all --format v2s2 "list$suffix" "docker://ghcr.io/${GITHUB_REPOSITORY,,}:${TAG#v}$suffix"
           done
       - name: Push the chart

@@ -14,6 +14,7 @@ from tests.harness.checks import check, wait_until
 from tests.harness.suite import Suite
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.checks import check_images
+from tests.onboarding.packaging.release import check_release
 
 UNIT = REPOSITORY / "packaging" / "yeoul.service"
 # `systemd-analyze security` rates a service from 0 (best) to 100.
@@ -91,6 +92,7 @@ def main():
         suite.step("messages to an abstract socket", packages.notify, f"@{home}")
         suite.step("the release archive", packages.release)
         suite.nightly_step("a second archive has the same bytes", packages.reproduce)
+        check_release(suite, packages.home / "release")
         check_images(suite, packages.home)  # last, because it leaves the network
     return suite.end()
 

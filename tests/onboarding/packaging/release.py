@@ -1,0 +1,55 @@
+"""Runs packaging/release, with substitutes for the base images, and the steps of its workflow that need no GitHub."""
+
+import json
+import os
+import re
+import subprocess
+
+from tests.harness.broker import REPOSITORY, yeoul_binary
+from tests.harness.checks import check
+from tests.onboarding.packaging.image.build import Builder, debian, run
+
+RELEASE = REPOSITORY / "packaging" / "release"
+WORKFLOW = REPOSITORY / ".github" / "workflows" / "release.yml"
+IMAGE = "registry.example.com/team/yeoul"
+
+
+def check_release(suite, home):
+    suite.step("a release refuses the tag of another version", refuses_another_tag)
+    if suite.nightly_step("one command builds the archive, the images and the chart", builds_all, home):
+        suite.step("the workflow is valid, and pushes both images with their health checks", pushes_images, home)
+
+
+def refuses_another_tag():
+    done = subprocess.run([RELEASE], env={**os.environ, "TAG": "v0.0.0"}, capture_output=True, text=True, timeout=60)
+    check(done.returncode == 1 and "the tag is v0.0.0" in done.stderr, f"it exited with {done.returncode}: {done.stderr}")
+
+
+def environment(home, **more):
+    """Makes buildah use the storage of `Builder(home)`."""
+    settings = home / "storage.conf"
+    settings.write_text(f'[storage]\ndriver = "vfs"\ngraphroot = "{home}/images"\nrunroot = "{home}/run"\n')
+    return {**os.environ, "CONTAINERS_STORAGE_CONF": str(settings), "BUILDAH_ISOLATION": "chroot", **more}
+
+
+def builds_all(home):
+    home.mkdir()
+    builder, folder = Builder(home), home / "files"
+    builder.duckdb()
+    contexts = dict.fromkeys(["debian:bookworm-slim", "gcr.io/distroless/cc-debian12"], builder.base(debian())) | {"duckdb": home / "duckdb"}
+    flags = " ".join(f"--build-context={name}={source}" for name, source in contexts.items())
+    printed = run(RELEASE, yeoul_binary(), folder, env=environment(home, IMAGE=IMAGE, BUILD_FLAGS=flags))
+    check("ok    README.md:" in printed, "the commands of the README did not run")
+    files = sorted(file.name for file in folder.glob("*gz"))
+    check(len(files) == 4 and sorted(re.findall(r"(\S+): OK", printed)) == files, f"the release has {files}")
+    (image,) = json.loads(run("tar", "-xOf", *folder.glob("*-image.tar.gz"), "manifest.json"))
+    wanted = set(re.findall(r'image: "?([^"\s]+)', run("helm", "template", *folder.glob("*.tgz"))))
+    check(wanted == set(image["RepoTags"]), f"the chart needs {wanted}, but the image is {image['RepoTags']}")
+
+
+def pushes_images(home):
+    run("actionlint", WORKFLOW)
+    loop = re.search(r"^( *)for suffix .*?^\1done$", WORKFLOW.read_text(), re.MULTILINE | re.DOTALL)[0]
+    run("bash", "-e", "-c", re.sub(r'docker://[^"]*', f"dir:{home}/pushed$suffix", loop), cwd=home / "files", env=environment(home, RUNNER_TEMP=str(home)))
+    for name in ("pushed", "pushed-minimal"):
+        run("grep", "-rqF", '"Healthcheck":{"Test"', home / name)
