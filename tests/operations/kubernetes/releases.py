@@ -2,6 +2,7 @@
 
 import itertools
 import threading
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -115,8 +116,13 @@ class Release:
         same((producer.flush(SECONDS_MAX), errors), (0, []))
 
     def verify(self):
-        found = set(map(identity, read_committed("", TOPIC, PARTITIONS, self.client())))
-        check(found == self.acknowledged, f"{len(self.acknowledged - found)} records are lost, and {len(found - self.acknowledged)} are unexpected")
+        """The topic has each acknowledged record once, at its offset, and no other record."""
+        found = Counter()
+        for partition, offset, number in map(identity, read_committed("", TOPIC, PARTITIONS, self.client())):
+            # librdkafka reports no offset if it concludes the success of a batch from the success of a later batch.
+            found[partition, None if (partition, None, number) in self.acknowledged else offset, number] += 1
+        expected = Counter(self.acknowledged)
+        check(found == expected, f"(partition, offset, value): lost {list(expected - found)}, unexpected {list(found - expected)}")
 
     def close(self):
         self.machines.close()

@@ -127,7 +127,7 @@ def lost_volume(release):
         for number in (0, 2, 1):
             lose_volumes(release, number)
             release.wait()
-    return f"{len(release.acknowledged)} records"
+    return f"{len(release.acknowledged)} records, {sum(offset is None for _, offset, _ in release.acknowledged)} acknowledged without an offset"
 
 
 def lost_majority(release):
