@@ -105,10 +105,20 @@ def provoke(section, messages):
     return f"{len(messages)} messages"
 
 
+def reject_payment():
+    """The guide shows only acknowledged payments, but a reader also copies the code for a failure."""
+    (program,) = [block.commands for block in blocks("docs/guide/production.md") if "cat > pay.py" in block.commands]
+    with new_terminal() as terminal:
+        terminal.run("yeoul server\nyeoul topics create payments --config max.message.bytes=20\npython3 -m venv .venv\n")
+        printed = terminal.run(f"export BROKERS=$BOOTSTRAP_SERVERS\n{program.rstrip()} || echo exit code $?\n")
+    same(printed.splitlines(), ["not acknowledged: Broker: Message size too large", "exit code 1"])
+
+
 def follow_symptoms(suite):
     """Checks the messages of the troubleshooting guide. The Java client needs a JVM, so they appear only at night."""
     quoted, translation = quoted_messages(TROUBLESHOOTING), TRANSLATIONS[TROUBLESHOOTING]
     suite.step(f"{translation} quotes the same messages", same, list(quoted_messages(translation).values()), list(quoted.values()))
+    suite.step("the guide's producer reports a rejected record", reject_payment)
     for section, messages in quoted.items():
         suite.nightly_step(f"the messages of: {section}", provoke, section, messages)
 
