@@ -23,7 +23,7 @@ IMAGES = {".png", ".svg"}
 def markdown(path):
     """The text of a page, the entries of a folder, or any other file as a block of code."""
     if path.is_dir():
-        return f"# `{path}/`\n\n" + "".join(f"- `{entry.name}`\n" for entry in sorted(path.iterdir()))
+        return f"# `{path}/`\n\n" + "".join(f"- `{entry.name}`\n" for entry in sorted(path.iterdir()) if entry.name != "__pycache__")
     text = path.read_text(encoding="utf-8")
     return text if path.suffix == ".md" else f"# `{path}`\n\n``````{path.suffix[1:] or 'text'}\n{text.rstrip()}\n``````\n"
 

@@ -35,9 +35,9 @@ def finds_dead_links(folder):
 
 
 def keeps_other_files(folder):
-    (folder / "notes").touch()
+    (folder / "toc.html").write_text("Another book")
     done = run(REPOSITORY / "packaging/site", folder)
-    check(done.returncode == 1 and (folder / "notes").exists() and "Choose an empty folder" in done.stdout, done.stdout)
+    check(done.returncode == 1 and (folder / "toc.html").read_text() == "Another book" and "Choose an empty folder" in done.stdout, done.stdout)
 
 
 def works_in_chromium(site):
