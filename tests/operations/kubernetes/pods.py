@@ -12,13 +12,14 @@ import subprocess
 import time
 from datetime import UTC, datetime
 
-from tests.harness.broker import yeoul_binary
+from tests.harness.broker import REPOSITORY, yeoul_binary
 from tests.harness.checks import check
 from tests.operations.kubernetes.control_plane import BRIDGE, MACHINE, api, http
 from tests.operations.kubernetes.programs import output
 
 NUMBERS = itertools.count(2)
 PATH = "/program:/usr/sbin:/usr/bin:/sbin:/bin"
+IMAGE_VARIABLES = dict(re.findall(r"^(?:ENV)? +(YEOUL_\w+)=(\S+)", (REPOSITORY / "Dockerfile").read_text(), re.M))
 
 
 class Pod:
@@ -81,7 +82,7 @@ class Pod:
     def environment(self):
         fields = {"metadata.name": self.name, "status.hostIP": MACHINE}
         fields |= {f"metadata.labels['{name}']": value for name, value in self.metadata["labels"].items()}
-        variables = {"PATH": PATH}
+        variables = {"PATH": PATH} | IMAGE_VARIABLES
         for source in self.container["envFrom"]:
             variables |= self.files({"configMap": source["configMapRef"]})
         return variables | {one["name"]: one.get("value") or fields.get(one["valueFrom"]["fieldRef"]["fieldPath"], "") for one in self.container["env"]}
