@@ -15,6 +15,14 @@
 {{- fail (printf "The volumes, services and probes depend on the chart's value of %s. Remove it from settings." .) }}
 {{- end }}
 {{- end }}
+{{- range $key, $value := .Values.settings }}
+{{- if and (kindIs "float64" $value) (ge $value 9007199254740992.0) }}
+{{- fail (printf "Helm rounds a number as large as that of %s. Put the number in quotes." $key) }}
+{{- end }}
+{{- end }}
+{{- if regexMatch ":[^/]*$" .Values.image.repository }}
+{{- fail "The chart adds the tag to image.repository. Move the part after the colon to image.tag." }}
+{{- end }}
 {{- if and .Values.zones.racks (lt (len .Values.zones.racks) $brokers) }}
 {{- fail "Each broker needs a rack. Complete zones.racks." }}
 {{- end }}

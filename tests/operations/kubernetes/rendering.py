@@ -85,6 +85,8 @@ def mistakes():
     """the chart refuses values that cannot work, and names the remedy"""
     for reason, values in [("replicas", {"replicas": 3}), ("Raise brokers", {"controllers": 5}), ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
                            ("Remove it from settings", {"settings": {"log.dirs": "/tmp"}}), ("Set auth.secretName", {"external": {"type": "NodePort"}}),
+                           ("in quotes", {"settings": {"log.flush.interval.messages": 2**63 - 1}}),
+                           ("image.tag", {"image": {"repository": "example.com:5000/yeoul:1"}}),
                            ("external.hosts", SECURED | {"external": {"type": "LoadBalancer", "hosts": ["a", "a", "b"]}})]:
         refused(reason, rendered, **values)
 
