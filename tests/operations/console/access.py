@@ -14,7 +14,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.harness.kafka_tools import shared_tools
 from tests.operations.console.web import SECONDS_MAX, Browser, basic, console_broker
-from tests.operations.security.guarded import ALL_ACLS, DENY, PREFIXED, Client, acl
+from tests.operations.security.guarded import ALL_ACLS, AUTHORIZER, DENY, PREFIXED, Client, acl
 
 MECHANISMS = ["SCRAM-SHA-256", "SCRAM-SHA-512"]
 SETTINGS = {
@@ -142,6 +142,32 @@ def lockout(broker, client):
     same(client.acl_count(), 1)
 
 
+def similar_names(broker, admin, client):
+    for name in ("billing ", "billing\0x"):
+        client.set_acls(acl("shop", "READ", "GROUP", "billing"), acl("shop", "READ", "GROUP", name))
+        preview = admin.get("/acls/delete?" + urlencode(RULE | {"resource_type": "GROUP", "name": name}))
+        if "from a terminal" in preview.text:
+            run_command(broker, preview)
+        admin.submit(preview, "Delete ACL")
+        same([found["name"] for found in admin.api("/acls")["acls"]], ["billing"])
+
+
+def misleading_names(admin):
+    for name in ("*", "admin\u200b"):
+        admin.api("/users", "POST", {"name": name, "password": "x"}, 400)
+    for wrong in ({"name": "orders,payments"}, {"resource_type": "USER", "operation": "CREATE_TOKENS", "name": "bob"}):
+        same(admin.api("/acls", "POST", RULE | wrong, 400)["field"], "name")
+    for entity in ("user=*", "user=%3Cdefault%3E", "client-id=shop+", "user=User:shop"):
+        admin.get(f"/quotas/change?{entity}&producer_byte_rate=5&preview=true").says("matches no client")
+    admin.api("/quotas", "POST", {"entity": {"user": "shop"}, "values": {"producer_rate": None}}, 400)
+
+
+def default_quotas(admin):
+    entity = {"user": None, "client-id": "reports"}
+    admin.api("/quotas", "POST", {"entity": entity, "values": {"producer_byte_rate": 5}})
+    same([found["entity"] for found in admin.api("/quotas?q=shop")["quotas"]], [entity])
+
+
 def changes_nothing(browser, token):
     for path, fields in FORMS.items():
         browser.post(path, {**fields, "token": token}).expect(403)
@@ -172,6 +198,15 @@ def without_security():
         changes_nothing(browser, browser.get("/preferences").page.one("input", name="token")["value"])
 
 
+def anonymous_viewer():
+    nodes = {"allow.everyone.if.no.acl.found": "true", "super.users": "User:admin"}
+    with console_broker(AUTHORIZER | nodes) as broker, Client(broker.port) as client:
+        client.succeed("CreateAcls", 3, {"creations": [acl("ANONYMOUS", "CLUSTER_ACTION", "CLUSTER")]})
+        browser = Browser(broker)
+        wait_until(lambda: browser.request("GET", "/users").status == 403, SECONDS_MAX, "the ACL applies")
+        changes_nothing(browser, browser.get("/preferences").page.one("input", name="token")["value"])
+
+
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-console-") as home:
         audit = Path(home, "audit.jsonl")
@@ -182,6 +217,10 @@ def run(suite):
             suite.step("a page and its command change only the previewed quotas", quotas, broker, admin, client)
             suite.nightly_step("Kafka's tools see the users, ACLs and quotas of the pages", kafkas_tools, broker)
             suite.step("Changes and the audit trail name the author, and no log has a password", traces, broker, admin, audit)
+            suite.step("neither a page nor its command deletes the ACL of a similar name", similar_names, broker, admin, client)
+            suite.step("a name that would match too much or nothing gets an error or a warning", misleading_names, admin)
+            suite.step("the filter for a user keeps the default quotas that can apply to it", default_quotas, admin)
             suite.step("a lockout needs consent, also if it arises after the preview", lockout, broker, client)
             suite.step("users, ACLs and quotas need the viewer's permissions and the form's token", permissions, broker, admin, client)
+    suite.step("a console without a login has only the permissions of User:ANONYMOUS", anonymous_viewer)
     suite.step("a read-only console without security explains the settings, and changes nothing", without_security)

@@ -106,6 +106,9 @@ def search_finds_each_kind(broker):
     found = browser.get("/search?q=ORDER").page.one("main")
     check([link["href"] for link in found.all("a")] == ["/topics/orders", "/groups/order-mails"] and found.one("mark").text == "order", found.text)
     browser.get(f"/search?q={broker.port}").says(f"Broker 1 {broker.bootstrap}")
+    for path in ("/search?q=cleanup.policy", "/topics/orders/settings/cleanup.policy"):
+        described = browser.get(path).page.one("main")
+        check("`" not in described.text and "compact" in [code.text for code in described.all("code")], described.text)
     browser.get("/search?q=ordres").says("0 results")
     check(browser.api("/search?q=retention.ms")["settings"]["best"][0]["name"] == "retention.ms", "the exact name is first")
 

@@ -15,7 +15,7 @@ pub(crate) use crate::openapi::Doc;
 pub(crate) use crate::page::{Freshness, Page, Section};
 pub(crate) use crate::responses::{attachment, redirect};
 pub(crate) use crate::routes::{NoInput, Routes};
-pub(crate) use crate::texts::{plain, t, tn};
+pub(crate) use crate::texts::{plain, t, tn, untranslated};
 pub(crate) use crate::ui::{Chart, Column, Command, Order, Paging, Sorting, Tab, Tone};
 pub(crate) use crate::urls::Url;
 pub(crate) use crate::{problems, ui, urls};

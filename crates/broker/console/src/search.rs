@@ -44,7 +44,7 @@ struct Match {
     name: String,
     /// The path of its page.
     page: Option<String>,
-    /// A short description.
+    /// A short description. Backticks enclose code.
     note: String,
 }
 
@@ -148,7 +148,7 @@ fn render(cx: &Context, results: &SearchResults) -> Page {
 
 fn item(found: &Match, text: &str) -> Markup {
     let label = marked(&found.name, text);
-    html! { li { @if let Some(page) = &found.page { a href=(page) { (label) } } @else { code { (label) } } " " small { (found.note) } } }
+    html! { li { @if let Some(page) = &found.page { a href=(page) { (label) } } @else { code { (label) } } " " small { (untranslated(&found.note)) } } }
 }
 
 /// Marks the text in a name, unless the name needs escapes or must be cut.

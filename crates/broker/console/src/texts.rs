@@ -61,6 +61,11 @@ pub(crate) fn translate(language: Language, key: &str, english: &str, arguments:
     PreEscaped(html)
 }
 
+/// Shows the marks in a text of the program that has no translation, such as the description of a setting.
+pub(crate) fn untranslated(text: &str) -> Markup {
+    translate(Language::English, text, text, &[])
+}
+
 fn fill(mut sentence: &str, arguments: &Arguments, html: &mut String) {
     while let Some(start) = sentence.find(['{', '`', '*', '[']) {
         let (text, marked) = sentence.split_at(start);

@@ -10,7 +10,7 @@ use protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 
 use super::acl_effects::{Action, SideEffect, side_effects};
 use super::acls::{disabled, resource};
-use super::{ALTER, Consent, Outcome, change_page, require};
+use super::{ALTER, Consent, Outcome, change_page, choice, has_authorizer, require};
 use crate::prelude::*;
 use crate::topics::{check, only, send, until_published};
 
@@ -65,17 +65,11 @@ impl Input {
     }
 }
 
-fn choice<T: Copy + Display>(cx: &Context, field: &'static str, text: Option<&str>, values: &[T]) -> Result<T> {
-    let found = values.iter().find(|value| value.to_string().eq_ignore_ascii_case(text.unwrap_or_default()));
-    found.copied().ok_or_else(|| {
-        let list = Vec::from_iter(values.iter().map(T::to_string)).join(", ");
-        Error::invalid(t!(cx, "`{field}` must be one of {list}.", field = field, list = list)).field(field)
-    })
-}
-
 /// Rejects the mistakes that Kafka accepts, although the ACL then matches nothing.
 fn check_new(cx: &Context, acl: &Acl) -> Result<()> {
     let is_name = |text: &str| !text.is_empty() && text.trim() == text && (text == WILDCARD || !text.ends_with('*'));
+    let is_named = |resource| acl.resource == resource && acl.name != WILDCARD;
+    let fits_topic = |character: char| character.is_ascii_alphanumeric() || "._-".contains(character);
     let operations = acl.resource.operations();
     let (field, text) = if !acl.principal.strip_prefix("User:").is_some_and(is_name) {
         ("principal", t!(cx, "Write the principal as `User:NAME`, or `User:*` for all users."))
@@ -87,6 +81,10 @@ fn check_new(cx: &Context, acl: &Acl) -> Result<()> {
                 "Enter a name without spaces around it. A prefix needs no `*`. The exact name `*` matches all names."
             ),
         )
+    } else if is_named(ResourceType::Topic) && !acl.name.chars().all(fits_topic) {
+        ("name", t!(cx, "Enter a single topic. Its name has only ASCII letters, digits, `.`, `_` and `-`."))
+    } else if is_named(ResourceType::User) && !acl.name.starts_with("User:") {
+        ("name", t!(cx, "Write the owner of the tokens as `User:NAME`."))
     } else if Hosts::parse(acl.host) == Hosts::Nothing {
         ("host", t!(cx, "Enter an IP address, a range such as `10.1.0.0/16`, or `*`. A host name matches no client."))
     } else if acl.operation != Operation::All && !operations.contains(&acl.operation) {
@@ -121,7 +119,7 @@ fn effects(cx: &Context, action: Action, acl: &Acl) -> Result<Outcome> {
         applied: false,
         effects: [(Tone::Plain, meaning(cx, acl))].into_iter().chain(found.iter().map(|it| warning(cx, *it))).collect(),
         locks_out: found.contains(&SideEffect::LocksOut),
-        command: command(cx, action, acl).to_string(),
+        command: if has_command(acl) { command(cx, action, acl).to_string() } else { String::new() },
     })
 }
 
@@ -169,14 +167,14 @@ fn warning(cx: &Context, effect: SideEffect) -> (Tone, Markup) {
             "Nodes that are no super users need `ClusterAction` on the cluster. Without it, the cluster stops working."
         ),
     };
-    (
-        if matches!(effect, SideEffect::RestrictsViewer | SideEffect::RestrictsNodes) {
-            Tone::Warning
-        } else {
-            Tone::Critical
-        },
-        text,
-    )
+    let is_mild = matches!(effect, SideEffect::RestrictsViewer | SideEffect::RestrictsNodes);
+    (if is_mild { Tone::Warning } else { Tone::Critical }, text)
+}
+
+/// Like Kafka's tool, `yeoul acls` trims its arguments, so it would delete another ACL. It has no prefixes for the cluster.
+fn has_command(acl: &Acl) -> bool {
+    [acl.principal, acl.name, acl.host].iter().all(|text| text.trim() == *text)
+        && (acl.resource, acl.pattern) != (ResourceType::Cluster, PatternType::Prefixed)
 }
 
 fn command(cx: &Context, action: Action, acl: &Acl) -> Command {
@@ -256,7 +254,7 @@ async fn show_creation(cx: Context, input: Input) -> Result<Response> {
     let outcome = input.operation.as_ref().map(|_| effects(&cx, Action::Create, &input.acl(&cx)?)).transpose();
     let error = outcome.as_ref().err();
     let content = html! {
-        @if cx.inspector().config().authorization.is_some() { (form(&cx, &input, error)) } @else { (disabled(&cx)) }
+        @if has_authorizer(&cx) { (form(&cx, &input, error)) } @else { (disabled(&cx)) }
         @if let Ok(Some(outcome)) = &outcome { (outcome.preview(&cx, html! { button.main { (t!(cx, "Create ACL")) } }, &urls::acls())) }
     };
     Ok(change_page(&cx, t!(cx, "Create ACL"), &ALTER, error, content))

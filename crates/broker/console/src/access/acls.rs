@@ -2,7 +2,7 @@
 
 use authorizer::{Acl, PatternType, Permission, WILDCARD, WILDCARD_PRINCIPAL};
 
-use super::{ALTER, ListQuery, list_page, may_change, on_cluster, require};
+use super::{ALTER, ListQuery, has_authorizer, list_page, may_change, on_cluster, require};
 use crate::prelude::*;
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -47,10 +47,6 @@ impl From<&Acl<'_>> for Rule {
     }
 }
 
-fn is_enabled(cx: &Context) -> bool {
-    cx.inspector().config().authorization.is_some()
-}
-
 /// A filter must not hide the wildcards and prefixes that apply to a name.
 fn concerns(acl: &Acl, text: &str) -> bool {
     let applies = match acl.pattern {
@@ -63,7 +59,8 @@ fn concerns(acl: &Acl, text: &str) -> bool {
 
 fn matching<'a>(cx: &Context, image: &'a metadata::Image, query: &ListQuery) -> Result<(Vec<Acl<'a>>, Paging)> {
     require(cx, &[on_cluster(Operation::Describe)])?;
-    let all = is_enabled(cx).then(|| image.security.acls()).into_iter().flatten().map(|record| Acl::from(&**record));
+    let all =
+        has_authorizer(cx).then(|| image.security.acls()).into_iter().flatten().map(|record| Acl::from(&**record));
     let found: Vec<_> = all.filter(|acl| concerns(acl, query.text())).collect();
     Ok(Paging::cut(found, query.from, query.limit, |a, b| (a.principal, a).cmp(&(b.principal, b))))
 }
@@ -71,11 +68,11 @@ fn matching<'a>(cx: &Context, image: &'a metadata::Image, query: &ListQuery) -> 
 async fn gather(cx: Context, query: ListQuery) -> Result<AclList> {
     let image = cx.inspector().image();
     let (acls, paging) = matching(&cx, &image, &query)?;
-    Ok(AclList { enabled: is_enabled(&cx), acls: acls.iter().map(Rule::from).collect(), paging })
+    Ok(AclList { enabled: has_authorizer(&cx), acls: acls.iter().map(Rule::from).collect(), paging })
 }
 
 async fn show(cx: Context, query: ListQuery) -> Result<Response> {
-    if !is_enabled(&cx) {
+    if !has_authorizer(&cx) {
         return Ok(list_page(&cx, &urls::acls(), html! {}, Ok(disabled(&cx))));
     }
     let image = cx.inspector().image();
@@ -93,7 +90,7 @@ pub(super) fn disabled(cx: &Context) -> Markup {
         div.note {
             p { (t!(cx, "**This broker has no authorizer,** so each client may do everything. To use ACLs, add these settings to all nodes, and restart them:")) }
             (ui::code(cx, format!("{AUTHORIZER}\nsuper.users={};User:node", cx.viewer().principal)))
-            p { (t!(cx, "`super.users` must name you and the nodes. Without a login, each client is `User:ANONYMOUS`. For a new cluster, `yeoul security init` creates all settings.")) }
+            p { (t!(cx, "`super.users` must name you and the nodes. All other clients then need ACLs. Without a login, a node or client is `User:ANONYMOUS`. For a new cluster, `yeoul security init` creates all settings.")) }
         }
     }
 }

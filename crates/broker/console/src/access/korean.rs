@@ -14,6 +14,11 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Enter an IP address, a range such as `10.1.0.0/16`, or `*`. A host name matches no client.",
         "IP 주소, `10.1.0.0/16` 같은 범위, 또는 `*`를 입력하세요. 호스트 이름은 어떤 클라이언트와도 일치하지 않습니다.",
     ),
+    (
+        "Enter a single topic. Its name has only ASCII letters, digits, `.`, `_` and `-`.",
+        "토픽을 하나만 입력하세요. 토픽 이름에는 영문자, 숫자, `.`, `_`, `-`만 쓸 수 있습니다.",
+    ),
+    ("Write the owner of the tokens as `User:NAME`.", "토큰 소유자는 `User:NAME` 형식으로 쓰세요."),
     ("This type of resource has only these operations: {list}.", "이 리소스 유형에는 다음 작업만 있습니다: {list}."),
     (
         "This broker has no authorizer. Set `authorizer.class.name` first.",
@@ -71,8 +76,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "**이 브로커는 권한을 검사하지 않아** 어떤 클라이언트든 모든 작업을 할 수 있습니다. ACL을 쓰려면 모든 노드에 다음 설정을 추가하고 다시 시작하세요.",
     ),
     (
-        "`super.users` must name you and the nodes. Without a login, each client is `User:ANONYMOUS`. For a new cluster, `yeoul security init` creates all settings.",
-        "`super.users`에는 본인과 노드가 있어야 합니다. 로그인하지 않은 클라이언트는 모두 `User:ANONYMOUS`입니다. 새 클러스터라면 `yeoul security init`이 모든 설정을 만듭니다.",
+        "`super.users` must name you and the nodes. All other clients then need ACLs. Without a login, a node or client is `User:ANONYMOUS`. For a new cluster, `yeoul security init` creates all settings.",
+        "`super.users`에는 본인과 노드가 있어야 합니다. 그 밖의 클라이언트에는 ACL이 필요해집니다. 로그인하지 않은 노드와 클라이언트는 모두 `User:ANONYMOUS`입니다. 새 클러스터라면 `yeoul security init`이 모든 설정을 만듭니다.",
     ),
     (
         "Each client may use a resource without ACLs. An ACL that denies wins over an ACL that allows.",
@@ -102,8 +107,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "이 쿼터로 본인의 클라이언트도 느려질 수 있습니다. 슈퍼 유저도 예외가 아닙니다.",
     ),
     (
-        "Quotas name a user without `User:`. This name probably matches no client.",
-        "쿼터의 사용자 이름에는 `User:`를 붙이지 않습니다. 이 이름과 일치하는 클라이언트는 아마 없을 것입니다.",
+        "This name probably matches no client. A quota needs an exact name, without `User:`. For all names, select the default.",
+        "이 이름과 일치하는 클라이언트는 아마 없을 것입니다. 쿼터에는 `User:` 없이 정확한 이름을 써야 합니다. 모든 이름에 적용하려면 기본값을 선택하세요.",
     ),
     (
         "Below 105 kB/s, a consumer cannot pass a batch of 1 MB.",
@@ -154,7 +159,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "If brokers sign in to each other as this user, their new connections fail and replication can stop.",
         "브로커끼리 이 사용자로 로그인한다면 새 연결이 실패하고 복제가 멈출 수 있습니다.",
     ),
-    ("[ACLs](url) decide what the user may do.", "사용자가 할 수 있는 작업은 [ACL](url)로 정합니다."),
+    (
+        "The user gets all permissions of its name, from [ACLs](url) and from `super.users`. Do not reuse the name of a node or of another login.",
+        "사용자는 [ACL](url)과 `super.users`가 그 이름에 준 권한을 모두 갖습니다. 노드나 다른 계정의 이름을 다시 쓰지 마세요.",
+    ),
     (
         "This broker checks no [ACLs](url), so the user may do everything.",
         "이 브로커는 [ACL](url)을 검사하지 않으므로 사용자가 모든 작업을 할 수 있습니다.",
@@ -181,7 +189,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("The change failed for {mechanism}.", "{mechanism} 변경에 실패했습니다."),
     ("Enter a password of 1 to 1,024 bytes.", "1~1,024바이트의 비밀번호를 입력하세요."),
-    ("Enter a name of 1 to 255 bytes, without `User:`.", "`User:` 없이 1~255바이트의 이름을 입력하세요."),
+    (
+        "Enter a name of 1 to 255 bytes, without `User:`, `*` and invisible characters.",
+        "`User:`, `*`, 보이지 않는 문자 없이 1~255바이트의 이름을 입력하세요.",
+    ),
     ("This user exists already. [Change its password](url).", "이미 있는 사용자입니다. [비밀번호 변경](url)."),
     ("Password again", "비밀번호 확인"),
     ("Create user", "사용자 만들기"),

@@ -9,6 +9,8 @@ mod quotas;
 mod user_change;
 mod users;
 
+use std::fmt::Display;
+
 use authorizer::CLUSTER_NAME;
 
 use crate::context::Permission;
@@ -37,8 +39,20 @@ fn require(cx: &Context, needs: &[Permission]) -> Result<()> {
     needs.iter().try_for_each(|(operation, kind, name)| cx.require(*operation, *kind, name))
 }
 
+fn has_authorizer(cx: &Context) -> bool {
+    cx.inspector().config().authorization.is_some()
+}
+
 fn may_change(cx: &Context, needs: &Needs) -> bool {
     !cx.is_readonly() && require(cx, needs).is_ok()
+}
+
+fn choice<T: Copy + Display>(cx: &Context, field: &'static str, text: Option<&str>, values: &[T]) -> Result<T> {
+    let found = values.iter().find(|value| value.to_string().eq_ignore_ascii_case(text.unwrap_or_default()));
+    found.copied().ok_or_else(|| {
+        let list = Vec::from_iter(values.iter().map(T::to_string)).join(", ");
+        Error::invalid(t!(cx, "`{field}` must be one of {list}.", field = field, list = list)).field(field)
+    })
 }
 
 #[derive(Clone, Deserialize, JsonSchema)]
@@ -102,7 +116,7 @@ struct Outcome {
     effects: Vec<(Tone, Markup)>,
     /// Whether the viewer could not undo the change. It then needs `accept_lockout`.
     locks_out: bool,
-    /// The same change as command lines. The shell variable `PASSWORD` stands for a password.
+    /// The same change as command lines, or empty if no command makes it. The shell variable `PASSWORD` stands for a password.
     command: String,
 }
 
@@ -133,8 +147,7 @@ impl Outcome {
     fn render(&self, cx: &Context) -> Markup {
         html! {
             ul.effects { @for (tone, text) in &self.effects { li class=[tone.class()] { (text) } } }
-            p { (t!(cx, "Same change from a terminal:")) }
-            (ui::code(cx, &self.command))
+            @if !self.command.is_empty() { p { (t!(cx, "Same change from a terminal:")) } (ui::code(cx, &self.command)) }
         }
     }
 

@@ -7,7 +7,7 @@ use protocol::messages::AlterClientQuotasRequest;
 use protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 
 use super::quotas::{Entity, entity_text, kind_text, limit, parameters};
-use super::{ALTER_CONFIGS, Outcome, change_page, checkbox, require};
+use super::{ALTER_CONFIGS, Outcome, change_page, checkbox, choice, require};
 use crate::prelude::*;
 use crate::topics::{check, only, send, until_published};
 
@@ -62,6 +62,10 @@ async fn execute(cx: Context, QuotaChange { entity, values, dry_run }: QuotaChan
     if values.is_empty() {
         return Err(Error::invalid(t!(cx, "No limit would change.")));
     }
+    // The controller ignores the removal of an unknown key, so a misspelled key would leave the limit in place.
+    for key in values.keys() {
+        choice(&cx, "values", Some(key), &Vec::from_iter(keys(&entity)))?;
+    }
     let (effects, command) = (effects(&cx, &entity, &values), command(&cx, &entity, &values).to_string());
     let request = AlterClientQuotasRequest { entries: vec![entry(&entity, &values)], validate_only: dry_run };
     let result = only(&cx, send(&cx, &request).await?.entries)?;
@@ -82,6 +86,11 @@ fn entry(entity: &Entity, values: &Values) -> EntryData {
     EntryData { entity: parts.collect(), ops: ops.collect() }
 }
 
+/// Whether a name looks like a principal, a pattern or the default, or has spaces around it.
+fn is_mistaken(text: &str) -> bool {
+    text.starts_with("User:") || text.contains('*') || text == "<default>" || text.trim() != text
+}
+
 fn effects(cx: &Context, entity: &Entity, values: &Values) -> Vec<(Tone, Markup)> {
     let image = cx.inspector().image();
     let changes = values.iter().map(|(key, value)| {
@@ -93,11 +102,11 @@ fn effects(cx: &Context, entity: &Entity, values: &Values) -> Vec<(Tone, Markup)
     });
     let own_name = Some(cx.viewer().principal.name().to_owned());
     let may_hit_viewer = entity.values().all(Option::is_none) || entity.get("user") == Some(&own_name);
-    let has_principal = entity.get("user").and_then(Option::as_ref).is_some_and(|user| user.starts_with("User:"));
+    let has_mistake = entity.values().flatten().any(|text| is_mistaken(text));
     let is_low = values.get("consumer_byte_rate").copied().flatten().is_some_and(|rate| rate < CONSUMER_BYTE_RATE_MIN);
     let warnings = [
         may_hit_viewer.then(|| t!(cx, "This quota can also slow your own clients. Super users are not exempt.")),
-        has_principal.then(|| t!(cx, "Quotas name a user without `User:`. This name probably matches no client.")),
+        has_mistake.then(|| t!(cx, "This name probably matches no client. A quota needs an exact name, without `User:`. For all names, select the default.")),
         is_low.then(|| t!(cx, "Below 105 kB/s, a consumer cannot pass a batch of 1 MB.")),
     ];
     let warnings = warnings.into_iter().flatten().filter(|_| values.values().any(Option::is_some));

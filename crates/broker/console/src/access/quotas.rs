@@ -39,8 +39,7 @@ async fn gather(cx: Context, query: ListQuery) -> Result<QuotaList> {
     let image = cx.inspector().image();
     // A default can apply to each name, so no filter hides it.
     let matches = |entity: &QuotaEntity| {
-        let mut names = entity.iter().filter_map(|(_, name)| name.as_deref()).peekable();
-        names.peek().is_none() || names.any(|name| contains(name, query.text()))
+        entity.iter().any(|(_, name)| name.as_deref().is_none_or(|name| contains(name, query.text())))
     };
     let found = image.quotas.entities().filter(|(entity, _)| matches(entity)).map(|(entity, values)| Quotas {
         entity: entity.iter().cloned().collect(),

@@ -1,12 +1,13 @@
 //! Creates and deletes users, and changes their passwords. A password occurs only in the body of a request, and in no response.
 
+use diagnostics::advice::is_hidden;
 use protocol::messages::AlterUserScramCredentialsRequest;
 use protocol::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use protocol::scram::{ITERATIONS_MIN, ScramMechanism};
 use server::monitoring::inspection::scram_mechanisms;
 
 use super::users::{credentials, is_super_user};
-use super::{ALTER, Consent, Outcome, change_page, require};
+use super::{ALTER, Consent, Outcome, change_page, has_authorizer, require};
 use crate::prelude::*;
 use crate::sessions::random_secret;
 use crate::topics::{check, only, send, unanswered, until_published};
@@ -112,13 +113,17 @@ fn password_commands(cx: &Context, user: &str, credentials: &Credentials) -> Str
 fn node_warning(cx: &Context) -> Option<(Tone, Markup)> {
     let text =
         t!(cx, "If brokers sign in to each other as this user, their new connections fail and replication can stop.");
-    let is_ordinary = cx.inspector().config().authorization.is_some() && is_super_user(cx, cx.name()) == Some(false);
+    let is_ordinary = has_authorizer(cx) && is_super_user(cx, cx.name()) == Some(false);
     (!is_ordinary).then_some((Tone::Warning, text))
 }
 
 fn creation_effects(cx: &Context, user: &str) -> Outcome {
     let text = match cx.inspector().config().authorization {
-        Some(_) => t!(cx, "[ACLs](url) decide what the user may do.", url = urls::acls()),
+        Some(_) => t!(
+            cx,
+            "The user gets all permissions of its name, from [ACLs](url) and from `super.users`. Do not reuse the name of a node or of another login.",
+            url = urls::acls()
+        ),
         None => t!(cx, "This broker checks no [ACLs](url), so the user may do everything.", url = urls::acls()),
     };
     Outcome {
@@ -191,8 +196,14 @@ async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentia
 async fn create(cx: Context, input: NewUser) -> Result<Outcome> {
     require(&cx, &ALTER)?;
     let user = input.name.trim();
-    if !(1..=NAME_BYTES_MAX).contains(&user.len()) || user.starts_with("User:") {
-        return Err(Error::invalid(t!(cx, "Enter a name of 1 to 255 bytes, without `User:`.")).field("name"));
+    // An ACL for a user named `*` would apply to all users.
+    let misleads = user.starts_with("User:") || user.contains('*') || user.contains(is_hidden);
+    if !(1..=NAME_BYTES_MAX).contains(&user.len()) || misleads {
+        return Err(Error::invalid(t!(
+            cx,
+            "Enter a name of 1 to 255 bytes, without `User:`, `*` and invisible characters."
+        ))
+        .field("name"));
     }
     if !credentials(&cx.inspector().image(), user).is_empty() {
         let text =

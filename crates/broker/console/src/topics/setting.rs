@@ -299,7 +299,7 @@ async fn editor(cx: &Context, topic: &Topic, setting: &'static Setting, query: &
     let url = urls::topic(&topic.name).join("settings").join(setting.name);
     let content = html! {
         section {
-            p.more lang="en" { (setting.doc()) }
+            p.more lang="en" { (untranslated(&setting.doc())) }
             form.fields action=(url) { (fields(cx, setting, &shown, error)) button { (t!(cx, "Preview")) } }
             @if overrides.contains_key(setting.name) && query.reset.is_none() {
                 p { a href=(url.clone().with("reset", "yes")) { (t!(cx, "Reset to the default")) } }

@@ -239,6 +239,8 @@ fn quoted(word: &str) -> String {
     if word.contains(is_hidden) {
         // A shell without `$'…'`, such as dash, would end the word at an escaped apostrophe and run the rest.
         let escape = |character: char| match character.to_string() {
+            // No argument can contain NUL. Bash would end the word there, and its start can name another group or user.
+            _ if character == '\0' => char::REPLACEMENT_CHARACTER.to_string(),
             text if is_hidden(character) || matches!(character, '\'' | '\\') => {
                 text.bytes().map(|byte| format!("\\{byte:03o}")).collect()
             }
@@ -278,6 +280,11 @@ mod tests {
     fn no_shell_can_read_an_apostrophe_as_escaped() {
         assert_eq!(quoted("\n'; id #"), r"$'\012\047; id #'");
         assert_eq!(quoted(r"a\'; id #"), r"a\\''\''; id #'");
+    }
+
+    #[test]
+    fn a_name_with_nul_does_not_become_its_start() {
+        assert_eq!(quoted("billing\0x"), "$'billing\u{fffd}x'");
     }
 
     #[test]

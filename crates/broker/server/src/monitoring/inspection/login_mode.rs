@@ -56,20 +56,31 @@ pub fn is_secured(config: &BrokerConfig) -> bool {
 }
 
 /// Returns the listener in `yeoul.console.listener.name`, or else the most protected one. `None` if the node is not a broker.
-pub(super) fn console_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
+fn console_listener(config: &BrokerConfig) -> Result<Option<&Listener>, ConfigError> {
     let listeners = &config.network.listeners;
     let Some(name) = config.monitoring.console_listener.as_ref().filter(|_| !listeners.is_empty()) else {
-        let rank = |listener: &&Listener| {
-            let is_for_brokers = listener.name == config.network.inter_broker_listener;
-            (!accepts_passwords(config, listener), !authenticates(config, listener), is_for_brokers, !has_tls(listener))
-        };
-        return Ok(listeners.iter().min_by_key(rank));
+        return Ok(most_protected(config, listeners.iter()));
     };
     listeners.iter().find(|listener| listener.name == *name).map(Some).ok_or_else(|| {
         let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
         ConfigError::new(format!("`yeoul.console.listener.name` is {name}, which is not a listener for clients"))
             .with_hint(format!("use one of {}", names.join(", ")))
     })
+}
+
+fn most_protected<'a>(config: &BrokerConfig, listeners: impl Iterator<Item = &'a Listener>) -> Option<&'a Listener> {
+    listeners.min_by_key(|listener| {
+        let is_for_brokers = listener.name == config.network.inter_broker_listener;
+        (!accepts_passwords(config, listener), !authenticates(config, listener), is_for_brokers, !has_tls(listener))
+    })
+}
+
+/// Returns the listener for the commands on pages. In a container, the console's listener is on loopback and only provides the login.
+pub(super) fn command_listener(config: &BrokerConfig) -> Option<&Listener> {
+    let own = console_listener(config).ok()?;
+    let is_reachable = |listener: &&Listener| !config::is_loopback(&listener.host);
+    let reachable = config.network.listeners.iter().filter(is_reachable);
+    own.filter(is_reachable).or_else(|| most_protected(config, reachable)).or(own)
 }
 
 /// Returns the listener whose certificate the HTTP listener presents. `None` without `yeoul.http.ssl.enable`.
@@ -169,6 +180,15 @@ mod tests {
         assert_eq!(mode("PLAINTEXT", "SASL_SSL", &[SCRAM, "yeoul.console.listener.name=A"]), LoginMode::Anonymous);
         let wrong = config("SSL", "SSL", &["yeoul.console.listener.name=CONTROLLER"]);
         assert!(LoginMode::of(&wrong, true).unwrap_err().to_string().contains("use one of A, B"));
+    }
+
+    #[test]
+    fn commands_prefer_a_listener_that_other_machines_can_reach() {
+        let chosen = |(a, b): (&str, &str)| {
+            let listeners = format!("listeners=A://{a}:9092,B://{b}:9094,CONTROLLER://:9093");
+            command_listener(&config("PLAINTEXT", "SASL_PLAINTEXT", &[SCRAM, &listeners])).unwrap().name.clone()
+        };
+        assert_eq!([("", ""), ("", "127.0.0.1"), ("127.0.0.1", "127.0.0.1")].map(chosen), ["B", "A", "B"]);
     }
 
     #[test]

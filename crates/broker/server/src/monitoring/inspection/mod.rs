@@ -198,7 +198,7 @@ impl Inspector {
     /// Returns the listener that the commands on a page should use, with the address that this broker advertises for it.
     pub fn bootstrap_listener(&self) -> Option<config::Listener> {
         let (image, config) = (self.image(), self.config());
-        let name = login_mode::console_listener(&config).ok()??.name.clone();
+        let name = login_mode::command_listener(&config)?.name.clone();
         let endpoint = image.cluster.broker(self.node_id())?.end_points.iter().find(|it| it.name == name)?;
         let protocol = config.network.listeners.iter().find(|listener| listener.name == name)?.protocol;
         Some(config::Listener { name, host: endpoint.host.clone(), port: endpoint.port, protocol })
