@@ -9,7 +9,7 @@ use storage::files::meta_properties::{self, MetaProperties};
 use storage::files::{FileError, names};
 use thiserror::Error;
 
-/// The log directories do not belong together or to this node. The messages are Apache Kafka's.
+/// The log directories do not belong together or to this node. The messages are Apache Kafka's, where it has the check.
 #[derive(Debug, Error)]
 pub enum VerifyError {
     /// A directory is not formatted.
@@ -70,6 +70,13 @@ pub enum VerifyError {
         /// The configured directory.
         expected: PathBuf,
     },
+    /// A directory has partitions whose topics are still in ZooKeeper.
+    #[error(
+        "{} has the partitions of a broker with ZooKeeper, and the node has no metadata log. Yeoul cannot read topics from ZooKeeper. \
+         Nothing was changed. Use an empty directory or volume, or first migrate the cluster to KRaft: see \"Supported combinations\" \
+         in docs/migration.md", .0.display()
+    )]
+    NotMigrated(PathBuf),
     /// A file cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
@@ -112,6 +119,7 @@ pub fn load_directories(
         return Err(VerifyError::NotFormatted(path.clone()));
     }
     let mut formatted: Vec<_> = known.into_iter().filter_map(|(path, properties)| Some((path, properties?))).collect();
+    check_migrated(&*host.disk, &formatted, metadata_log_dir)?;
     verify(&formatted, None, node_id)?;
     for (path, _) in &formatted {
         check_metadata_location(&*host.disk, path, metadata_log_dir)?;
@@ -172,6 +180,24 @@ pub(crate) fn verify(
         check_directory_id(&formatted[..index], dir, properties.directory_id)?;
     }
     Ok(())
+}
+
+/// Refuses the partitions of a broker with ZooKeeper. A new controller knows none of them, so the node would set them all aside.
+///
+/// A migration to KRaft keeps the version of `meta.properties`, but adds a metadata log. A log that was set aside counts too.
+pub(crate) fn check_migrated(
+    disk: &dyn Disk,
+    formatted: &[(PathBuf, MetaProperties)],
+    metadata_log_dir: &Path,
+) -> Result<(), VerifyError> {
+    let list = |dir: &Path| disk.list(dir).unwrap_or_default().into_iter();
+    let has_partitions = |dir: &Path| list(dir).any(|entry| names::partition_in(&entry.name).is_some());
+    let has_metadata = |dir: &Path| list(dir).any(|entry| entry.name.starts_with(names::METADATA_DIR));
+    let is_migrated = || has_metadata(metadata_log_dir) || formatted.iter().any(|(dir, _)| has_metadata(dir));
+    match formatted.iter().find(|(dir, properties)| properties.is_from_zookeeper && has_partitions(dir)) {
+        Some((dir, _)) if !is_migrated() => Err(VerifyError::NotMigrated(dir.clone())),
+        _ => Ok(()),
+    }
 }
 
 fn check_directory_id(

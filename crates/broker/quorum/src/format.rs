@@ -196,6 +196,7 @@ pub fn format(host: &Host, formatting: &Formatting, ignore_formatted: bool) -> R
     let mut records = initial_features(formatting.metadata_version, &formatting.features, dynamic)?;
     records.extend(formatting.records.iter().cloned());
     let found = Found::scan(&*host.disk, formatting);
+    directories::check_migrated(&*host.disk, &found.formatted, &formatting.metadata_log_dir)?;
     directories::verify(&found.formatted, Some(&formatting.cluster_id), formatting.node_id)?;
     let already: Vec<PathBuf> = found.formatted.into_iter().map(|(path, _)| path).collect();
     if let Some(first) = already.first().filter(|_| !ignore_formatted) {
@@ -253,8 +254,12 @@ impl Formatter<'_> {
             self.store_voters(path, voters)?;
         }
         let Formatting { cluster_id, node_id, .. } = self.formatting;
-        let properties =
-            MetaProperties { cluster_id: cluster_id.clone(), node_id: *node_id, directory_id: Some(directory_id) };
+        let properties = MetaProperties {
+            cluster_id: cluster_id.clone(),
+            node_id: *node_id,
+            directory_id: Some(directory_id),
+            is_from_zookeeper: false,
+        };
         meta_properties::store(disk, &path.join(meta_properties::NAME), &properties, self.host.clock.now_ms())?;
         Ok(FormattedDirectory { path: path.to_owned(), kind, directory_id })
     }

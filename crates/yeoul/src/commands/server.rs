@@ -163,8 +163,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
-    let has_peers =
-        config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller;
+    let has_peers = has_peers(&config);
     let (is_standalone, is_witness) = (args.file.is_none(), config.node.roles.witness);
     let (node_id, cluster_id) = (config.node.id, args.cluster_id(&config));
     if (is_standalone || cluster_id.is_some()) && !args.replace {
@@ -230,10 +229,18 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     served
 }
 
+fn has_peers(config: &BrokerConfig) -> bool {
+    config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller
+}
+
 fn warn_of_setup(args: &ServerArgs, config: &BrokerConfig) {
     exposure::warn(config);
     if container::is_inside() {
         container::volumes::warn_of_loss(config);
+    }
+    if has_peers(config) && environment::cluster_id().is_none() && args.cluster_id(config).is_some() {
+        let hint = "before the first start, set CLUSTER_ID on all nodes to the output of `yeoul storage random-uuid`";
+        tracing::warn!(hint, "all clusters without CLUSTER_ID get the same id, so a node can join the wrong cluster");
     }
     if args.allow_missing_voters {
         tracing::warn!(
@@ -559,8 +566,12 @@ fn refuse_lost_identity(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
 /// Formats the log directories of a broker without a properties file, if they are not formatted yet.
 pub fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<String>) -> Result<(), String> {
     let node = &config.node;
-    let is_formatted = || quorum::load_directories(host, &node.log_dirs, &node.metadata_log_dir, node.id).is_ok();
-    if is_formatted() {
+    let is_formatted = || match quorum::load_directories(host, &node.log_dirs, &node.metadata_log_dir, node.id) {
+        Ok(_) => Ok(true),
+        Err(VerifyError::NotFormatted(_) | VerifyError::File(_)) => Ok(false),
+        Err(error) => Err(error.to_string()),
+    };
+    if is_formatted()? {
         return Ok(());
     }
     node.log_dirs.iter().try_for_each(|dir| refuse_lost_identity(&*host.disk, dir))?;
@@ -568,7 +579,7 @@ pub fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<
     // Another broker may format the directories at the same time.
     let locks: Result<Vec<_>, _> = node.log_dirs.iter().map(|dir| storage::lock(host, dir)).collect();
     let _locks = locks.map_err(|error| error.to_string())?;
-    if is_formatted() {
+    if is_formatted()? {
         return Ok(());
     }
     let formatting = Formatting::of(config, cluster_id);

@@ -32,7 +32,7 @@ def a_controller_and_a_broker_meet_without_a_cluster_id(project):
     shared = KRAFT | {"CONTROLLER_QUORUM_VOTERS": "1@controller:9093"}
     project.start("controller", environment=named(shared | {"PROCESS_ROLES": "controller", "LISTENERS": "CONTROLLER://:9093"})).healthy()
     own = {"NODE_ID": 2, "PROCESS_ROLES": "broker", "ADVERTISED_LISTENERS": "PLAINTEXT://broker:19092"}
-    project.start(environment=named(shared | own), ports=["19092:19092"]).healthy()
+    project.start(environment=named(shared | own), ports=["19092:19092"]).healthy().said("set CLUSTER_ID")
     same(advertised(19092), ["broker:19092"])
 
 
@@ -49,6 +49,11 @@ def a_mounted_file_with_logins_and_without_http_is_healthy(project):
     container.healthy().said("security.protocol=SASL_PLAINTEXT can connect to variable:9092")
 
 
+def an_unreadable_file_does_not_start_a_broker_without_its_logins(project):
+    project.volume("config").chmod(0)
+    project.start(volumes=["config:/mnt/shared/config"]).ends(1, "/mnt/shared/config/server.properties")
+
+
 def a_node_is_unhealthy_until_its_cluster_starts(project):
     shared = KRAFT | {"LISTENERS": "PLAINTEXT://:9092,CONTROLLER://:9093", "CONTROLLER_QUORUM_VOTERS": "1@n1:9093,2@n2:9093,3@n3:9093"}
     nodes = (project.start(f"n{number}", environment=named(shared | {"NODE_ID": number})) for number in (1, 2, 3))
@@ -61,5 +66,6 @@ def a_node_is_unhealthy_until_its_cluster_starts(project):
 
 
 CHECKS = [usual_variables_advertise_the_right_address, brokers_that_expect_zookeeper_do_not_become_separate_clusters,
-          a_controller_and_a_broker_meet_without_a_cluster_id, a_mounted_file_with_logins_and_without_http_is_healthy]
+          a_controller_and_a_broker_meet_without_a_cluster_id, a_mounted_file_with_logins_and_without_http_is_healthy,
+          an_unreadable_file_does_not_start_a_broker_without_its_logins]
 NIGHTLY_CHECKS = [a_node_is_unhealthy_until_its_cluster_starts]

@@ -54,9 +54,45 @@ def two_volumes_need_a_choice(project):
 def the_data_of_a_zookeeper_cluster_stays_untouched(project):
     volume = project.volume("kafka")
     (volume / "meta.properties").write_text("version=0\nbroker.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\n")
+    (volume / "events-0").mkdir()
     run("chown", "-R", "1000", volume)
-    project.start(volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).ends(1, "Mount a new volume")
-    same([file.name for file in volume.glob("[!.]*")], ["meta.properties"])
+    project.start(volumes=["kafka:/var/lib/kafka/data"], environment={"KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181"}).ends(1, "to KRaft")
+    project.start(volumes=["kafka:/data"], command=["server", "--data", "/data"], environment={"YEOUL_CONTAINER": ""}).ends(1, "to KRaft")
+    same(sorted(file.name for file in volume.iterdir()), ["events-0", "meta.properties"])
+
+
+def secured_data_needs_its_settings(project):
+    project.start(volumes=["kafka:/data"], command=["security", "init", "/data/secure"]).ends(0, "server.properties")
+    project.start(volumes=["kafka:/data"]).ends(1, "`server /data/secure/server.properties`")
+
+
+def the_command_server_uses_the_volume_too(project):
+    keeps_records(project, "kafka:/var/lib/kafka/data", command=["server"])
+
+
+def other_files_at_data_stay_untouched(project):
+    volume = project.volume("samples")
+    (volume / "sample-1").mkdir()
+    keeps_records(project, "samples:/data")
+    same(sorted(file.name for file in volume.iterdir()), ["kafka-logs", "sample-1"])
+
+
+def existing_data_is_never_passed_over_silently(project):
+    def start(directory, **variables):
+        return project.start(volumes=["kafka:/kafka"], environment={"KAFKA_LOG_DIRS": directory, **variables})
+
+    start("/kafka/logs-1").healthy().stop()
+    start("/kafka/logs-1", KAFKA_NODE_ID=2).ends(1, "Stored node id 1")
+    start("/kafka").ends(1, "KAFKA_LOG_DIRS=/kafka/logs-1")
+    (project.volume("kafka") / "private").mkdir(mode=0o700)
+    beside = start("/kafka/logs-2").healthy()
+    beside.said("although /kafka/logs-1 has data")
+    beside.said("may not read /kafka/private")
+
+
+def the_metadata_log_survives_the_container(project):
+    keeps_records(project, "both:/kafka", environment={"KAFKA_LOG_DIRS": "/tmp/logs", "KAFKA_METADATA_LOG_DIR": "/tmp/logs"})
+    keeps_records(project, "apart:/kafka", environment={"KAFKA_METADATA_LOG_DIR": "/kafka/metadata"})
 
 
 def the_data_of_apache_kafka_is_served_as_its_owner(project):
@@ -73,5 +109,6 @@ def the_data_of_apache_kafka_is_served_as_its_owner(project):
 
 
 CHECKS = [an_anonymous_volume_gets_no_records, a_setting_that_misses_the_volume_is_replaced_with_a_warning, two_volumes_need_a_choice,
-          the_data_of_a_zookeeper_cluster_stays_untouched]
+          the_data_of_a_zookeeper_cluster_stays_untouched, other_files_at_data_stay_untouched, existing_data_is_never_passed_over_silently,
+          the_metadata_log_survives_the_container, secured_data_needs_its_settings, the_command_server_uses_the_volume_too]
 NIGHTLY_CHECKS = [each_path_of_the_page_keeps_the_records, any_user_can_run_it_with_a_read_only_root, the_data_of_apache_kafka_is_served_as_its_owner]

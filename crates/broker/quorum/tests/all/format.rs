@@ -198,6 +198,21 @@ fn a_directory_of_an_old_version_gets_a_permanent_id() {
 }
 
 #[sim::test]
+fn the_partitions_of_a_broker_with_zookeeper_need_the_metadata_log_of_a_migration() {
+    for log in ["__cluster_metadata-0", "__cluster_metadata-0.5f-stray"] {
+        let (host, dir) = (host(&SimDisk::new(), 1), Path::new("/data/b"));
+        host.disk.create_dir_all(&dir.join("events-0")).expect("free disk space");
+        let text = format!("version=0\nbroker.id=1\ncluster.id={CLUSTER}");
+        store_whole(&*host.disk, &dir.join("meta.properties"), text.as_bytes()).expect("free disk space");
+        assert!(matches!(load_directories(&host, &[], dir, 1), Err(VerifyError::NotMigrated(_))));
+        let formatted = format(&host, &formatting(standalone()), true);
+        assert!(matches!(formatted, Err(FormatError::Verify(VerifyError::NotMigrated(_)))));
+        host.disk.create_dir_all(&dir.join(log)).expect("free disk space");
+        assert!(load_directories(&host, &[], dir, 1).is_ok());
+    }
+}
+
+#[sim::test]
 fn after_a_power_failure_a_directory_is_either_formatted_or_not() {
     for changes in 0.. {
         let mut done = false;

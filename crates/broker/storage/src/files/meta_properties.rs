@@ -20,6 +20,8 @@ pub struct MetaProperties {
     pub node_id: i32,
     /// Directory id (KIP-858). Missing in directories of older versions.
     pub directory_id: Option<Uuid>,
+    /// Whether the file has version 0, which only a broker with ZooKeeper creates. [`store`] always writes version 1.
+    pub is_from_zookeeper: bool,
 }
 
 /// Encodes the file. `now_ms` is the current time in milliseconds since 1970.
@@ -58,6 +60,7 @@ pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
         cluster_id: cluster_id.ok_or(Malformed::because("meta.properties lacks cluster.id"))?,
         node_id: node_id.ok_or(Malformed::because(missing))?,
         directory_id: directory_id.map_err(|_| Malformed::because("directory.id in meta.properties is invalid"))?,
+        is_from_zookeeper: version.as_deref() == Some("0"),
     })
 }
 
@@ -170,7 +173,8 @@ mod tests {
 
     #[test]
     fn version_0_of_a_broker_from_zookeeper_is_supported() {
-        let expected = MetaProperties { cluster_id: "x".into(), node_id: 3, directory_id: None };
+        let expected =
+            MetaProperties { cluster_id: "x".into(), node_id: 3, directory_id: None, is_from_zookeeper: true };
         assert_eq!(decode("version=0\nbroker.id=3\ncluster.id=x"), Ok(expected));
         assert!(decode("version=2\nbroker.id=3\nnode.id=3\ncluster.id=x").is_err());
     }
@@ -194,7 +198,12 @@ mod tests {
     #[test]
     fn a_cluster_id_can_be_any_text() {
         for cluster_id in ["a b", " x", "k=v:w", "#!\\", "백"] {
-            let properties = MetaProperties { cluster_id: cluster_id.into(), node_id: 7, directory_id: None };
+            let properties = MetaProperties {
+                cluster_id: cluster_id.into(),
+                node_id: 7,
+                directory_id: None,
+                is_from_zookeeper: false,
+            };
             assert_eq!(decode(&encode(&properties, 0)), Ok(properties));
         }
     }
@@ -202,7 +211,8 @@ mod tests {
     #[test]
     fn other_notations_of_java_properties_are_supported() {
         let text = "! comment\n  version : 1\r\nnode.id 3\ncluster.id:x\nunknown=1\n\n";
-        let expected = MetaProperties { cluster_id: "x".into(), node_id: 3, directory_id: None };
+        let expected =
+            MetaProperties { cluster_id: "x".into(), node_id: 3, directory_id: None, is_from_zookeeper: false };
         assert_eq!(decode(text), Ok(expected));
         for bad in ["", "version=0\nbroker.id=1", "version=1\nnode.id=x\ncluster.id=y", "version=1\nnode.id=1"] {
             assert!(decode(bad).is_err(), "{bad}");

@@ -166,7 +166,12 @@ mod tests {
 
     fn of(cluster: &str, node_id: i32) -> DirectoryState {
         let cluster_id = cluster.to_owned();
-        DirectoryState::Formatted(MetaProperties { cluster_id, node_id, directory_id: Some(Uuid::METADATA_TOPIC_ID) })
+        DirectoryState::Formatted(MetaProperties {
+            cluster_id,
+            node_id,
+            directory_id: Some(Uuid::METADATA_TOPIC_ID),
+            is_from_zookeeper: false,
+        })
     }
 
     fn report_of(found: &[(&str, DirectoryState)]) -> (String, usize) {

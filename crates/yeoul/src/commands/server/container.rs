@@ -15,8 +15,9 @@ use super::environment::variable;
 /// The data directory without `--data`.
 pub const DATA: &str = "/data";
 /// Where the images of Apache Kafka and Bitnami look for a mounted properties file.
-const MOUNTED_FILES: [&str; 3] = [
+const MOUNTED_FILES: [&str; 4] = [
     "/mnt/shared/config/server.properties",
+    "/etc/kafka/docker/server.properties",
     "/bitnami/kafka/config/server.properties",
     "/opt/bitnami/kafka/config/server.properties",
 ];
@@ -28,9 +29,9 @@ pub fn is_inside() -> bool {
     variable("YEOUL_CONTAINER").is_some_and(|value| value == "true")
 }
 
-/// Returns the properties file that the user has mounted.
+/// Returns the properties file that the user has mounted. An unreadable folder counts, because its file can require logins.
 pub fn mounted_file() -> Option<&'static Path> {
-    MOUNTED_FILES.into_iter().map(Path::new).find(|file| file.exists())
+    MOUNTED_FILES.into_iter().map(Path::new).find(|file| file.try_exists().unwrap_or(true))
 }
 
 /// Returns the password that opens the console to the host.

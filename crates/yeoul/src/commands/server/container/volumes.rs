@@ -4,12 +4,14 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use config::keys::broker::{LOG_DIR, LOG_DIRS, PROCESS_ROLES};
+use config::keys::broker::{AUTHORIZER_CLASS_NAME, LOG_DIR, LOG_DIRS, METADATA_LOG_DIR};
 use config::{BrokerConfig, Properties};
-use storage::files::meta_properties;
+use storage::files::{meta_properties, names};
+use yeoul_tools::connection::read_properties;
 
 use crate::commands::server::listed;
 
@@ -31,9 +33,22 @@ const USUAL: [(&str, &str); 13] = [
 ];
 /// How many folders deep a volume can have its log directory, as `kafka/data` in `/bitnami`.
 const DEPTH_MAX: usize = 2;
+/// The log directory on a volume whose usual place is taken.
+const OTHER_FOLDER: &str = "kafka-logs";
 
-/// The mount points of this process, each with whether the user has chosen its storage. A later one hides an earlier one.
-struct Mounts(Vec<(PathBuf, bool)>);
+/// What is behind a mount point.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Storage {
+    /// The container's own layer, its /tmp, or an anonymous volume.
+    Scratch,
+    /// A tmpfs of the user.
+    Memory,
+    /// A named volume, or a directory of the host.
+    Durable,
+}
+
+/// The mount points of this process. A later one hides an earlier one.
+struct Mounts(Vec<(PathBuf, Storage)>);
 
 impl Mounts {
     fn read() -> Result<Mounts, String> {
@@ -47,16 +62,25 @@ impl Mounts {
         let mount = |line: &str| {
             let mut fields = line.split(' ').skip(3);
             let (source, point) = (fields.next()?, fields.next()?);
-            let is_scratch = point == "/" || (point == "/tmp" && line.contains(" - tmpfs "));
-            Some((PathBuf::from(point.replace("\\040", " ")), !is_scratch && !is_anonymous(source)))
+            let storage = match (point, source == "/" && line.contains(" - tmpfs ")) {
+                ("/", _) | ("/tmp", true) => Storage::Scratch,
+                (_, true) => Storage::Memory,
+                _ if is_anonymous(source) => Storage::Scratch,
+                _ => Storage::Durable,
+            };
+            Some((PathBuf::from(point.replace("\\040", " ")), storage))
         };
         Mounts(text.lines().filter_map(mount).collect())
     }
 
-    /// Whether a directory is on a volume of the user.
-    fn keeps(&self, dir: &Path) -> bool {
+    fn storage(&self, dir: &Path) -> Storage {
         let above = self.0.iter().filter(|(point, _)| dir.starts_with(point));
-        above.max_by_key(|(point, _)| point.as_os_str().len()).is_some_and(|(_, is_chosen)| *is_chosen)
+        above.max_by_key(|(point, _)| point.as_os_str().len()).map_or(Storage::Scratch, |(_, storage)| *storage)
+    }
+
+    /// Whether the user has chosen the storage of a directory.
+    fn is_chosen(&self, dir: &Path) -> bool {
+        self.storage(dir) != Storage::Scratch
     }
 
     /// Returns the usual paths that are mount points, each with its log directory.
@@ -67,8 +91,10 @@ impl Mounts {
 
     /// Returns a place for a new log directory on each usual volume of the user. An anonymous volume can hide the usual place.
     fn new_dirs(&self) -> BTreeSet<PathBuf> {
-        let volumes = self.usual().filter(|(point, _)| self.keeps(point));
-        volumes.map(|(point, dir)| if self.keeps(dir) { dir.to_owned() } else { point.join("kafka-logs") }).collect()
+        let volumes = self.usual().filter(|(point, _)| self.is_chosen(point));
+        volumes
+            .map(|(point, dir)| if self.is_chosen(dir) { dir.to_owned() } else { point.join(OTHER_FOLDER) })
+            .collect()
     }
 }
 
@@ -81,30 +107,70 @@ fn is_anonymous(source: &str) -> bool {
 /// Sets `log.dirs`.
 ///
 /// # Errors
-/// If several directories are possible, or the existing data belongs to another user or needs ZooKeeper.
+/// If several directories are possible, a new one overlaps existing data, or the data belongs to another user.
 pub fn select(properties: &mut Properties, data: &Path) -> Result<(), String> {
     let mounts = Mounts::read()?;
     let configured = paths(properties.text(LOG_DIRS).or(properties.text(LOG_DIR)));
+    let metadata = paths(properties.text(METADATA_LOG_DIR));
     let places = mounts.usual().map(|(point, _)| point).chain([data]).chain(configured.iter().map(PathBuf::as_path));
-    let existing = places.flat_map(|place| log_dirs_in(place, DEPTH_MAX)).collect();
-    // Compose files of other images mount scripts and samples at /data.
-    let is_for_records = configured.is_empty() || entries(data).all(|entry| entry.ends_with("lost+found"));
-    let dirs = choose(&mounts, &configured, existing, is_for_records.then_some(data))?;
-    // A broker that has migrated from ZooKeeper keeps its old file, and gets its topics from the controllers.
-    if properties.text(PROCESS_ROLES).map(str::trim) != Some("broker") {
-        dirs.iter().try_for_each(|dir| refuse_zookeeper_data(dir))?;
+    let mut existing: BTreeSet<PathBuf> = places.flat_map(|place| log_dirs_in(place, DEPTH_MAX)).collect();
+    if existing.len() > 1 {
+        existing.retain(|dir| configured.contains(dir) || !metadata.contains(dir));
     }
+    let dirs = choose(&mounts, &configured, existing.clone(), last_choice(data, &configured).as_deref())?;
+    check_unused(&dirs, &existing)?;
     dirs.iter().try_for_each(|dir| check_owner(dir))?;
-    if !configured.is_empty() && dirs != configured {
-        let (hint, unused) = ("remove KAFKA_LOG_DIRS, or mount the volume there", listed(&configured));
-        tracing::warn!(
-            hint,
-            "the node stores its data in {}, because `log.dirs={unused}` is on no volume",
-            listed(&dirs)
-        );
+    if dirs == configured {
+        return Ok(());
     }
-    if dirs != configured {
-        properties.set(LOG_DIRS.name, listed(&dirs));
+    if properties.text(AUTHORIZER_CLASS_NAME).is_none() {
+        dirs.iter().try_for_each(|dir| refuse_secured(dir))?;
+    }
+    let used = listed(&dirs);
+    if !configured.is_empty() {
+        let (hint, unused) = ("remove KAFKA_LOG_DIRS, or mount the volume there", listed(&configured));
+        tracing::warn!(hint, "the node stores its data in {used}, because `log.dirs={unused}` is on no volume");
+        if metadata == configured {
+            properties.set(METADATA_LOG_DIR.name, used.clone());
+        }
+    }
+    properties.set(LOG_DIRS.name, used);
+    Ok(())
+}
+
+/// `yeoul security init` puts its settings beside the log directory. Without them, the node would serve the records to everyone.
+fn refuse_secured(dir: &Path) -> Result<(), String> {
+    let file = dir.with_file_name("server.properties");
+    if !read_properties(&file).is_ok_and(|settings| settings.text(AUTHORIZER_CLASS_NAME).is_some()) {
+        return Ok(());
+    }
+    let (dir, file) = (dir.display(), file.display());
+    Err(format!(
+        "{dir} belongs to a secured node. Start the container with the command `server {file}`. To serve its records without these \
+         logins and ACLs, set KAFKA_LOG_DIRS={dir}"
+    ))
+}
+
+/// Compose files of other images mount scripts and samples at /data. The node would rename a folder such as `sample-1` as a stray partition.
+fn last_choice(data: &Path, configured: &[PathBuf]) -> Option<PathBuf> {
+    match entries(data).next() {
+        None => Some(data.to_owned()),
+        Some(_) => configured.is_empty().then(|| data.join(OTHER_FOLDER)),
+    }
+}
+
+/// Warns if the node starts empty beside existing data, which can be that of another node. Fails if one directory is in the other.
+fn check_unused(dirs: &[PathBuf], existing: &BTreeSet<PathBuf>) -> Result<(), String> {
+    if dirs.iter().any(|dir| existing.contains(dir)) {
+        return Ok(());
+    }
+    for unused in existing {
+        let (new, old) = (listed(dirs), unused.display());
+        let hint = format!("to use that data, set KAFKA_LOG_DIRS={old}");
+        if dirs.iter().any(|dir| dir.starts_with(unused) || unused.starts_with(dir)) {
+            return Err(format!("the new log directory {new} overlaps the data in {old}\nhint: {hint}"));
+        }
+        tracing::warn!(hint, "the node starts empty in {new}, although {old} has data");
     }
     Ok(())
 }
@@ -114,7 +180,7 @@ pub fn warn_of_loss(config: &BrokerConfig) {
     let Ok(mounts) = Mounts::read() else { return };
     let dirs = config.node.log_dirs.iter().chain([&config.node.metadata_log_dir]);
     let dirs: BTreeSet<PathBuf> = dirs.flat_map(std::path::absolute).collect();
-    for dir in dirs.iter().filter(|dir| !mounts.keeps(dir)) {
+    for dir in dirs.iter().filter(|dir| mounts.storage(dir) != Storage::Durable) {
         let hint = format!("to keep future records, start the container with `-v NAME:{}`", dir.display());
         tracing::warn!(hint, "{} is on no named volume, so its records are lost with the container", dir.display());
     }
@@ -127,11 +193,11 @@ fn choose(
     mut existing: BTreeSet<PathBuf>,
     data: Option<&Path>,
 ) -> Result<Vec<PathBuf>, String> {
-    if configured.iter().any(|dir| mounts.keeps(dir) || existing.contains(dir)) {
+    if configured.iter().any(|dir| mounts.is_chosen(dir) || existing.contains(dir)) {
         return Ok(configured.to_vec());
     }
     // Only a volume of the user is a reason to depart from a setting.
-    let is_eligible = |dir: &PathBuf| configured.is_empty() || mounts.keeps(dir);
+    let is_eligible = |dir: &PathBuf| configured.is_empty() || mounts.is_chosen(dir);
     existing.retain(is_eligible);
     let state = if existing.is_empty() { "are on volumes" } else { "have data" };
     let choices = [existing, mounts.new_dirs(), data.map(Path::to_owned).into_iter().filter(is_eligible).collect()];
@@ -155,30 +221,25 @@ fn paths(list: Option<&str>) -> Vec<PathBuf> {
     list.unwrap_or_default().split(',').filter_map(|dir| std::path::absolute(dir.trim()).ok()).collect()
 }
 
+/// Omits what an empty volume can have: `lost+found`, and hidden files.
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+    let listing = fs::read_dir(dir);
+    if listing.as_ref().is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        let hint = "if it has Kafka's data, run the container as its owner";
+        tracing::warn!(hint, "the node may not read {}, so it finds no data there", dir.display());
+    }
+    let counts = |name: &str| name != "lost+found" && !name.starts_with('.');
+    let all = listing.into_iter().flatten().flatten();
+    all.filter(move |entry| counts(&entry.file_name().to_string_lossy())).map(|entry| entry.path())
 }
 
 /// A directory that has lost its `meta.properties` counts too, so that the start reports the damage.
 fn log_dirs_in(dir: &Path, depth: usize) -> Vec<PathBuf> {
-    if [meta_properties::NAME, "__cluster_metadata-0"].iter().any(|name| dir.join(name).exists()) {
+    if [meta_properties::NAME, names::METADATA_DIR].iter().any(|name| dir.join(name).exists()) {
         return vec![dir.to_owned()];
     }
     let Some(depth) = depth.checked_sub(1) else { return Vec::new() };
-    entries(dir).filter(|entry| !entry.ends_with("lost+found")).flat_map(|entry| log_dirs_in(&entry, depth)).collect()
-}
-
-/// ZooKeeper has the topics of such a directory. A new controller would know none of them, and the node would set all partitions aside.
-fn refuse_zookeeper_data(dir: &Path) -> Result<(), String> {
-    let file = dir.join(meta_properties::NAME);
-    if !fs::read_to_string(&file).is_ok_and(|text| text.lines().any(|line| line.trim() == "version=0")) {
-        return Ok(());
-    }
-    Err(format!(
-        "{} belongs to a broker that keeps its topics in ZooKeeper, which Yeoul cannot read. Nothing was changed. \
-         Mount a new volume, or first migrate the cluster to KRaft with Apache Kafka",
-        file.display()
-    ))
+    entries(dir).flat_map(|entry| log_dirs_in(&entry, depth)).collect()
 }
 
 /// Bitnami's image has another user, and some Compose files run Kafka as root.
@@ -243,6 +304,12 @@ mod tests {
             chosen("/kafka", "/a,/b", ""),
         ];
         assert!(reasons.iter().all(|reason| reason.contains("KAFKA_LOG_DIRS=/")), "{reasons:?}");
+    }
+
+    #[test]
+    fn a_tmpfs_is_used_but_is_not_durable() {
+        let mounts = Mounts::parse("9 8 0:5 / /kafka rw - tmpfs tmpfs rw");
+        assert!(mounts.new_dirs().iter().map(|dir| mounts.storage(dir)).eq([Storage::Memory]));
     }
 
     #[test]
