@@ -50,6 +50,26 @@ def advertised(home):
         server.said(f"advertised.listeners={socket.gethostname()}:9092")
 
 
+def both_families(home):
+    """A listener without a host must accept IPv4 and IPv6, because the pods of some Kubernetes clusters have only IPv6."""
+    listeners = "listeners=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"
+    with Server(home / "families", "--override", listeners, "--override", "yeoul.http.listener=:29092") as server:
+        server.said("client can connect to")
+        for host in ("127.0.0.1", "::1"):
+            for port in (server.port, server.other_port):
+                socket.create_connection((host, port), SECONDS_MAX).close()
+
+
+def unreachable(home):
+    """`yeoul status` must warn if, and only if, it cannot reach the advertised address."""
+    for host, is_wrong in (("127.0.0.2", True), ("127.0.0.1", False)):
+        with Server(home / host, "--override", f"advertised.listeners=PLAINTEXT://{host}:9092") as server:
+            server.said("can connect to")
+            command = [yeoul_binary(), "status", "--bootstrap-server", f"127.0.0.1:{server.port}"]
+            said = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS_MAX).stderr
+            check((f"{host}:{server.port}, which this machine cannot reach" in said) == is_wrong, f"for {host}, it printed {said!r}")
+
+
 def variables(home):
     """Variables of other images must be named if they have no effect, and have it with `--environment`."""
     value = {"KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://localhost:9092"}
@@ -108,6 +128,8 @@ def after_a_kill(home):
 def run_all(suite, home):
     """Runs all checks."""
     suite.step("the advertised address", advertised, home)
+    suite.step("a listener without a host accepts IPv4 and IPv6", both_families, home)
+    suite.step("`yeoul status` tries the advertised address", unreachable, home)
     suite.step("settings in environment variables", variables, home)
     suite.step("one listener for containers and one for the host", two_listeners, home)
     suite.step("two brokers start on the same directory", same_directory, home)

@@ -7,9 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{ClientError, Cluster, Connection, ReportKind};
-use diagnostics::advice::{Command, StatusReport};
+use diagnostics::advice::{Command, NodeState, StatusReport};
 use protocol::ErrorCode;
 use protocol::messages::MetadataRequest;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use yeoul_tools::HELP;
 use yeoul_tools::connection::{Brokers, block_on};
@@ -70,9 +72,28 @@ pub fn run(args: &StatusArgs) -> Result<(), Failure> {
         let text = if args.form.output == Output::Json { lag::json_line(&json) } else { text::status(&report) };
         // A script needs the exit code also if it has closed the output.
         let written = io::stdout().lock().write_all(text.as_bytes());
+        warn_of_unreachable(&report).await;
         timeout.map_or(Ok(()), Err)?;
         if report.clients_work { Ok(written?) } else { Err(Failure::Reported) }
     })
+}
+
+/// Only a client can try the advertised addresses. They can be right for other machines, so they do not change the exit code.
+async fn warn_of_unreachable(report: &StatusReport) {
+    let brokers = report.nodes.iter().filter(|node| node.state == NodeState::Running && node.leads.is_some());
+    let attempts = brokers.filter_map(|node| node.address.clone()).map(|address| async {
+        let is_open = matches!(timeout(CONNECT_MAX, TcpStream::connect(&address)).await, Ok(Ok(_)));
+        (!is_open).then_some(address)
+    });
+    let mut addresses: Vec<String> = attempts.collect::<JoinSet<_>>().join_all().await.into_iter().flatten().collect();
+    addresses.sort();
+    if !addresses.is_empty() {
+        say(format_args!(
+            "Warning: the brokers send clients to {}, which this machine cannot reach. So clients fail here. Correct \
+             advertised.listeners, or give --bootstrap-server the port of another listener.",
+            addresses.join(", ")
+        ));
+    }
 }
 
 /// After a failed wait, also returns the failure. The report then has its cause.
