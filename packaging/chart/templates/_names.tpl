@@ -42,6 +42,7 @@ labels: {{- include "yeoul.labels" . | nindent 2 }}
 {{- define "yeoul.externalAddress" -}}
 {{- $id := last . }}
 {{- with (first .).Values.external -}}
-{{ if .hosts }}{{ index .hosts $id }}{{ else }}${env:HOST_IP}{{ end }}:{{ eq .type "NodePort" | ternary (add .firstNodePort $id) 9094 }}
+{{- /* An IPv6 address needs the brackets, and the node accepts them around IPv4 too. */ -}}
+{{ if .hosts }}{{ index .hosts $id }}{{ else }}[${env:HOST_IP}]{{ end }}:{{ eq .type "NodePort" | ternary (add .firstNodePort $id) 9094 }}
 {{- end }}
 {{- end }}

@@ -6,6 +6,7 @@
 
 mod budget;
 mod frame;
+mod names;
 mod simulated;
 mod sockets;
 mod stream;
@@ -13,5 +14,5 @@ mod stream;
 pub use budget::{Budget, Charge, Need, WaitRound};
 pub use frame::{Frame, FrameReader, InvalidLength, ReadError};
 pub use simulated::{Link, SimulatedHost, SimulatedNetwork};
-pub use sockets::{Acceptor, SocketOptions, Sockets, TcpSockets};
+pub use sockets::{Acceptor, SocketOptions, Sockets, TcpSockets, listen};
 pub use stream::{Duplex, ReadHalf, Stream, WriteHalf};

@@ -2,13 +2,15 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use futures::future::BoxFuture;
+use rustix::net::sockopt::set_ipv6_v6only;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
 use crate::Stream;
+use crate::names::look_up;
 
 /// The socket options of a listener.
 #[derive(Clone, Copy, Debug, Default)]
@@ -39,21 +41,12 @@ pub struct TcpSockets;
 
 impl Sockets for TcpSockets {
     fn bind<'a>(&'a self, host: &'a str, port: u16, options: SocketOptions) -> BoxFuture<'a, io::Result<Acceptor>> {
-        Box::pin(async move {
-            let wanted = listener_address(host, port).await?;
-            let socket = if wanted.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-            socket.set_reuseaddr(true)?;
-            let size = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
-            options.send_bytes.map_or(Ok(()), |bytes| socket.set_send_buffer_size(size(bytes)))?;
-            options.receive_bytes.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(size(bytes)))?;
-            socket.bind(wanted)?;
-            socket.listen(options.backlog).map(Acceptor::Tcp)
-        })
+        Box::pin(async move { listen(host, port, options).await.map(Acceptor::Tcp) })
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Stream>> {
         Box::pin(async move {
-            let tcp = TcpStream::connect(address).await?;
+            let tcp = TcpStream::connect(look_up(address).await?.as_slice()).await?;
             // Requests are written as a whole, so Nagle's algorithm would only delay them.
             tcp.set_nodelay(true)?;
             Ok(Stream::Tcp(tcp))
@@ -61,16 +54,35 @@ impl Sockets for TcpSockets {
     }
 
     fn resolve<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
-        Box::pin(async move { Ok(tokio::net::lookup_host(address).await?.collect()) })
+        Box::pin(look_up(address))
     }
 }
 
-async fn listener_address(host: &str, port: u16) -> io::Result<SocketAddr> {
+/// Binds a TCP listener. An empty host selects all interfaces, with IPv4 and IPv6.
+///
+/// # Errors
+/// If the host has no address on this machine, or the port is not available.
+pub async fn listen(host: &str, port: u16, options: SocketOptions) -> io::Result<TcpListener> {
+    let (socket, wanted) = listener_socket(host, port).await?;
+    socket.set_reuseaddr(true)?;
+    let size = |bytes: usize| u32::try_from(bytes).unwrap_or(u32::MAX);
+    options.send_bytes.map_or(Ok(()), |bytes| socket.set_send_buffer_size(size(bytes)))?;
+    options.receive_bytes.map_or(Ok(()), |bytes| socket.set_recv_buffer_size(size(bytes)))?;
+    socket.bind(wanted)?;
+    socket.listen(options.backlog)
+}
+
+async fn listener_socket(host: &str, port: u16) -> io::Result<(TcpSocket, SocketAddr)> {
     if host.is_empty() {
-        return Ok(SocketAddr::from(([0, 0, 0, 0], port)));
+        // A kernel can lack IPv6.
+        return Ok(match TcpSocket::new_v6() {
+            Ok(socket) if set_ipv6_v6only(&socket, false).is_ok() => (socket, (Ipv6Addr::UNSPECIFIED, port).into()),
+            _ => (TcpSocket::new_v4()?, (Ipv4Addr::UNSPECIFIED, port).into()),
+        });
     }
     let mut found = tokio::net::lookup_host((host, port)).await?;
-    found.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host has no address"))
+    let wanted = found.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the host has no address"))?;
+    Ok((if wanted.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? }, wanted))
 }
 
 /// Accepts the connections of a listener.
@@ -96,7 +108,8 @@ impl Acceptor {
                 let _ = tcp.set_nodelay(true);
                 // Keepalive detects clients that disappeared without closing the connection.
                 let _ = rustix::net::sockopt::set_socket_keepalive(&tcp, true);
-                (Stream::Tcp(tcp), peer)
+                // A socket for both families reports an IPv4 client as `::ffff:a.b.c.d`.
+                (Stream::Tcp(tcp), SocketAddr::new(peer.ip().to_canonical(), peer.port()))
             })),
             Acceptor::Simulated { streams, .. } => streams.recv().await.map(Ok),
         }

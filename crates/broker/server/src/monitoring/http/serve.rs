@@ -90,6 +90,7 @@ async fn accept_all(listener: TcpListener, site: Arc<Site>) {
             sleep(ACCEPT_PAUSE).await;
             continue;
         };
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         while served.try_join_next().is_some() {}
         while !connections.make_room() {
             site.is_crowded.store(true, Ordering::Relaxed);

@@ -106,7 +106,10 @@ async fn bind(config: &BrokerConfig, host: &str, port: u16) -> Result<Option<Tcp
 
 /// An empty host means all interfaces.
 pub(super) async fn bind_address(host: &str, port: u16) -> std::io::Result<TcpListener> {
-    TcpListener::bind((if host.is_empty() { "0.0.0.0" } else { host }, port)).await
+    if host.is_empty() {
+        return net::listen(host, port, net::SocketOptions { backlog: 1024, ..net::SocketOptions::default() }).await;
+    }
+    TcpListener::bind((host, port)).await
 }
 
 #[cfg(test)]
