@@ -2,8 +2,8 @@
 
 import yaml
 
-from tests.harness.broker import REPOSITORY
-from tests.harness.checks import same
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX
+from tests.harness.checks import same, wait_until
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.clients import advertised, console_status, read, write
 
@@ -62,10 +62,26 @@ def a_node_replaces_its_lost_volume(project):
     same(read(), ["first"])
 
 
+def followers_find_a_leader_whose_name_led_to_another_node(project):
+    """A DNS cache has this effect when a container gets the old address of another."""
+    services, containers = up(project, "three-nodes.yaml")
+    first, servers, right = containers["broker-1"], "--bootstrap-server broker-1:19092", project.hosts.read_text()
+    first.call(f"yeoul topics --create --topic events --replica-assignment 3:1:2 {servers}")
+    containers["broker-3"].stop()
+    project.hosts.write_text(right.replace("broker-3", "unknown").replace("broker-2", "broker-2 broker-3"))
+    project.start("broker-3", **services["broker-3"]).healthy()
+    election = f"yeoul leader-election --election-type preferred --topic events --partition 0 {servers}".split()
+    wait_until(lambda: first.execute(*election).returncode == 0, START_SECONDS_MAX, "broker 3 leads")
+    record = "yeoul produce --topic events --message-send-max-retries 1 --request-timeout-ms".split()
+    first.execute(*record, "1000", *servers.split(), text="refused by broker 2\n")
+    project.hosts.write_text(right)
+    first.call(f"{' '.join(record)} 10000 {servers}", "replicated\n")
+
+
 def docker_compose_accepts_the_files(_):
     same([run("docker-compose", "--file", file, "config", "--quiet") for file in FOLDER.glob("*.yaml")], [""] * 3)
 
 
 CHECKS = [one_node_serves_the_host_and_other_containers]
 NIGHTLY_CHECKS = [three_nodes_survive_the_failure_of_each, two_brokers_and_a_witness_survive_the_failure_of_each, a_node_replaces_its_lost_volume,
-                  docker_compose_accepts_the_files]
+                  followers_find_a_leader_whose_name_led_to_another_node, docker_compose_accepts_the_files]

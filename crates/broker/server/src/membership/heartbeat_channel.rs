@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::{ClientError, Connection};
 use config::keys::broker::BROKER_SESSION_TIMEOUT_MS;
 use controller::{HeartbeatConnection, LifecycleRequest};
+use protocol::ErrorCode;
 use protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use quorum::{Address, Leadership};
 use tokio::time::timeout;
@@ -26,6 +27,15 @@ const CORDONED_SINCE: i16 = 2;
 pub(super) enum LifecycleResponse {
     Registration(BrokerRegistrationResponse),
     Heartbeat(BrokerHeartbeatResponse),
+}
+
+impl LifecycleResponse {
+    fn error(&self) -> ErrorCode {
+        match self {
+            LifecycleResponse::Registration(response) => response.error_code.into(),
+            LifecycleResponse::Heartbeat(response) => response.error_code.into(),
+        }
+    }
 }
 
 /// Sends one request at a time to the active controller.
@@ -81,6 +91,9 @@ impl HeartbeatChannel {
         let is_refused = matches!(&response, Ok(LifecycleResponse::Heartbeat(response)) if response.error_code != 0);
         if response.is_err() || (is_refused && (is_misled || self.detours > 0)) {
             (self.connection, self.detours) = (None, if is_misled { self.detours + 1 } else { 0 });
+        } else if response.as_ref().is_ok_and(|response| response.error() == ErrorCode::NotController) {
+            // An outdated DNS answer can have led the connection to another controller.
+            self.connection = None;
         }
         response
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::{ClientError, Connection};
 use host::threads::Mutex;
-use protocol::Request;
+use protocol::{ErrorCode, Request, Struct};
 use quorum::Address;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -72,9 +72,19 @@ impl Lease<'_> {
     pub(crate) async fn call<R: Request>(self, request: &R, timeout: Duration) -> Result<R::Response, ClientError> {
         let response = self.connection.call_within(request, R::MAX_VERSION, timeout).await;
         // An unsupported request was not sent.
-        if matches!(response, Ok(_) | Err(ClientError::UnsupportedApi(_))) {
+        if matches!(response, Ok(_) | Err(ClientError::UnsupportedApi(_)))
+            && !response.as_ref().is_ok_and(may_be_from_wrong_node)
+        {
             self.pool.idle.lock().push((self.destination, self.connection));
         }
         response
     }
+}
+
+/// An outdated DNS answer can lead a connection to another node. Only a new connection looks the name up again.
+fn may_be_from_wrong_node(response: &impl Struct) -> bool {
+    let errors = [ErrorCode::NotController, ErrorCode::NotLeaderOrFollower, ErrorCode::NotCoordinator];
+    let mut is_found = false;
+    response.visit_errors(&mut |code| is_found |= errors.contains(&ErrorCode::from(code)));
+    is_found
 }

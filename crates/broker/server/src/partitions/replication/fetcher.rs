@@ -99,13 +99,24 @@ struct Fetcher {
     work: Option<Duration>,
     /// The earliest time of the next report about producers, on the monotonic clock.
     next_report: Duration,
+    /// The consecutive responses in which each partition has an error.
+    refusals: u32,
 }
 
 /// Runs until it is canceled.
 pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId, inbox: Arc<FetcherInbox>) {
     let plan = FetchPlan::new(node.config().replication.clone());
-    let mut fetcher =
-        Fetcher { node, replicas, id, plan, connection: None, failures: 0, work: None, next_report: Duration::ZERO };
+    let mut fetcher = Fetcher {
+        node,
+        replicas,
+        id,
+        plan,
+        connection: None,
+        failures: 0,
+        work: None,
+        next_report: Duration::ZERO,
+        refusals: 0,
+    };
     let mut was_interrupted = false;
     loop {
         let mut request = fetcher.next_request(&inbox).await;
@@ -125,6 +136,7 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
         match fetched {
             Some(Ok(response)) => {
                 let answers = fetcher.read(response).await;
+                fetcher.count_refusal(&answers);
                 store(&fetcher.node, id.leader, answers).await;
                 fetcher.work = (id.lane == Lane::Reassignment).then(|| sent.elapsed());
             }
@@ -239,6 +251,17 @@ impl Fetcher {
         let requested = usize::try_from(config.replication.fetch_response_bytes_max).unwrap_or(0);
         options.response_bytes_max += requested.max(config.limits.request_bytes_max);
         Ok(Connection::open(&address.to_string(), options).await?)
+    }
+
+    /// Ends a connection that gives only errors. An outdated DNS answer can have led it to another broker.
+    fn count_refusal(&mut self, answers: &[Answered]) {
+        const REFUSALS_MAX: u32 = 5;
+        let is_refused = !answers.is_empty() && answers.iter().all(|it| matches!(it.answer, FetchAnswer::Error(_)));
+        self.refusals = if is_refused { self.refusals + 1 } else { 0 };
+        if self.refusals == REFUSALS_MAX {
+            (self.connection, self.refusals) = (None, 0);
+            self.plan.restart_session();
+        }
     }
 
     async fn pause_after(&mut self, failure: &Failure, inbox: &FetcherInbox) {
