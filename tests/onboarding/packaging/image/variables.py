@@ -28,6 +28,12 @@ def brokers_that_expect_zookeeper_do_not_become_separate_clusters(project):
     project.start(environment=named(ZOOKEEPER | TWO_ADDRESSES | {"BROKER_ID": 2})).ends(1, "three-nodes.yaml")
 
 
+def the_authorizer_for_zookeeper_still_denies_access(project):
+    container = project.start(environment=named(ZOOKEEPER | {"AUTHORIZER_CLASS_NAME": "kafka.security.authorizer.AclAuthorizer"})).healthy()
+    done = container.execute("yeoul", "topics", "create", "events")
+    check(done.returncode != 0 and "authoriz" in (done.stdout + done.stderr).lower(), f"the command gave {done}")
+
+
 def a_controller_and_a_broker_meet_without_a_cluster_id(project):
     shared = KRAFT | {"CONTROLLER_QUORUM_VOTERS": "1@controller:9093"}
     project.start("controller", environment=named(shared | {"PROCESS_ROLES": "controller", "LISTENERS": "CONTROLLER://:9093"})).healthy()
@@ -68,4 +74,4 @@ def a_node_is_unhealthy_until_its_cluster_starts(project):
 CHECKS = [usual_variables_advertise_the_right_address, brokers_that_expect_zookeeper_do_not_become_separate_clusters,
           a_controller_and_a_broker_meet_without_a_cluster_id, a_mounted_file_with_logins_and_without_http_is_healthy,
           an_unreadable_file_does_not_start_a_broker_without_its_logins]
-NIGHTLY_CHECKS = [a_node_is_unhealthy_until_its_cluster_starts]
+NIGHTLY_CHECKS = [the_authorizer_for_zookeeper_still_denies_access, a_node_is_unhealthy_until_its_cluster_starts]

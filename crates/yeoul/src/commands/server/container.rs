@@ -59,11 +59,22 @@ pub fn complete(properties: &mut Properties, data: &Path) -> Result<(), String> 
     let expects_zookeeper = names_zookeeper && properties.text(PROCESS_ROLES).is_none();
     if expects_zookeeper {
         refuse_zookeeper_cluster(properties)?;
+        replace_zookeeper_authorizer(properties);
         tracing::warn!("Yeoul does not use ZooKeeper: this broker is a cluster of one node, with its own controller");
     }
     listeners::derive(properties, expects_zookeeper);
     listeners::add_controller(properties);
     volumes::select(properties, data)
+}
+
+/// Both authorizers have the same rules and settings. They differ in where they store the ACLs.
+fn replace_zookeeper_authorizer(properties: &mut Properties) {
+    if properties.text(AUTHORIZER_CLASS_NAME).map(str::trim) == Some("kafka.security.authorizer.AclAuthorizer") {
+        properties.set(AUTHORIZER_CLASS_NAME.name, "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+        tracing::warn!(
+            "the ACLs in ZooKeeper have no effect: this broker checks only those that you add with `yeoul acls`"
+        );
+    }
 }
 
 /// Brokers that expect to meet in ZooKeeper would each start their own cluster, and clients would spread a topic over them.
