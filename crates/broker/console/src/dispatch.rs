@@ -95,7 +95,7 @@ fn not_serving(cx: &Context) -> Option<Response> {
             t!(cx, "The console needs a login"),
             t!(
                 cx,
-                "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`."
+                "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`. In Docker, set `YEOUL_CONSOLE_PASSWORD` instead, and with Helm `auth.secretName`."
             ),
         ),
         (_, LoginMode::Unavailable(NoLogin::NoPasswords)) => (

@@ -90,8 +90,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("The console needs a login", "콘솔에 로그인 설정이 필요합니다"),
     (
-        "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`.",
-        "다른 컴퓨터에서도 이 주소에 접속할 수 있습니다. SCRAM 또는 PLAIN 리스너를 추가하거나 `yeoul.http.listener` 값을 `127.0.0.1:9095`로 설정하세요.",
+        "Other machines can reach this address. Add a listener with SCRAM or PLAIN, or set `yeoul.http.listener` to `127.0.0.1:9095`. In Docker, set `YEOUL_CONSOLE_PASSWORD` instead, and with Helm `auth.secretName`.",
+        "다른 컴퓨터에서도 이 주소에 접속할 수 있습니다. SCRAM 또는 PLAIN 리스너를 추가하거나 `yeoul.http.listener` 값을 `127.0.0.1:9095`로 설정하세요. 도커에서는 대신 `YEOUL_CONSOLE_PASSWORD`를, 헬름에서는 `auth.secretName`을 설정하세요.",
     ),
     (
         "Clients of this broker sign in without passwords. Add a listener with SCRAM or PLAIN, and name it in `yeoul.console.listener.name`.",

@@ -39,6 +39,24 @@ fn load_file(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<
     }
 }
 
+/// Fails if the configured voters of a static quorum contain no majority of the stored ones. Both groups could then elect a leader.
+pub(crate) fn refuse_split(disk: &dyn Disk, dir: &Path, configured: &[i32]) -> Result<(), QuorumError> {
+    let path = dir.join(quorum_state::NAME);
+    // `load` has dealt with a damaged file.
+    let Ok(Some(QuorumState { version: StateVersion::Voters(stored), .. })) = quorum_state::load(disk, &path) else {
+        return Ok(());
+    };
+    if stored.is_empty() || stored.iter().filter(|id| configured.contains(id)).count() > stored.len() / 2 {
+        return Ok(());
+    }
+    Err(QuorumError::Voters(format!(
+        "this node last ran with the voters {stored:?}, but controller.quorum.voters now has {configured:?}. That would split the \
+         cluster and lose records. Start the node with its former settings. If the other voters are lost for good, see `yeoul storage \
+         recover-quorum --help`. If they have never run, delete {}",
+        path.display()
+    )))
+}
+
 fn from_file(state: &QuorumState) -> ElectionState {
     let known = |id: i32| Some(id).filter(|id| *id >= 0);
     let voted = |id| ReplicaKey { id, directory_id: state.voted_directory_id };

@@ -21,9 +21,11 @@ use crate::events::Call;
 use crate::format::voter_record;
 use crate::load::{self, Loaded};
 use crate::shared::{Phase, Shared};
-use crate::voters::{VoterStatus, machine_settings, reject_other_voters, voter};
+use crate::voters::{VoterStatus, machine_settings, reject_other_voters, voter, voter_ids};
 use crate::wire::METADATA_TOPIC;
-use crate::{Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, watch};
+use crate::{
+    Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, election, watch,
+};
 
 /// The number of received requests that can wait for the task of the quorum. Further callers wait in their own tasks.
 const CALLS_MAX: usize = 64;
@@ -80,6 +82,10 @@ async fn open(
     let log = log_dir.create_log(&id, settings.log_config.clone())?;
     let loading = spawn_blocking(move || {
         let loaded = load::load(&host, &log_dir, &log, &settings)?;
+        let voters = voter_ids(&settings, None);
+        if loaded.voters().is_none() && log.log_end_offset() > 0 && voters.contains(&settings.node_id) {
+            election::refuse_split(&*host.disk, log.dir(), &voters)?;
+        }
         let has_voters = loaded.log.voters.iter().any(|(offset, _)| *offset < loaded.applied.end_offset);
         let shared = Shared {
             voter_status: watch::channel(VoterStatus::Observer).0,

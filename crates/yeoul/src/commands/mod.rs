@@ -95,7 +95,7 @@ impl Command {
             hide_new_files();
         }
         match self {
-            Command::Server(args) => server::run(&args, loggers),
+            Command::Server(args) => server::run(args, loggers),
             Command::Demo(args) => demo::run(&args, loggers),
             Command::Stop(args) => stop::run(&args),
             Command::LocalCluster(args) => local_cluster::run(&args),

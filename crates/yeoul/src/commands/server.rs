@@ -135,7 +135,9 @@ enum Destage {
 }
 
 /// Runs the broker until it receives a stop signal.
-pub fn run(args: &ServerArgs, loggers: Loggers) -> Result<(), Failure> {
+pub fn run(args: ServerArgs, loggers: Loggers) -> Result<(), Failure> {
+    // `command: server` must not ignore the variables and the volume of a container.
+    let args = &ServerArgs { environment: args.environment || (args.file.is_none() && container::is_inside()), ..args };
     args.parent.map_or(Ok(()), host::end_with_parent)?;
     if args.daemon {
         // Errors in the settings are printed here, where somebody reads them.
@@ -237,6 +239,7 @@ fn warn_of_setup(args: &ServerArgs, config: &BrokerConfig) {
     exposure::warn(config);
     if container::is_inside() {
         container::volumes::warn_of_loss(config);
+        container::warn_of_loopback(config);
     }
     if has_peers(config) && environment::cluster_id().is_none() && args.cluster_id(config).is_some() {
         let hint = "before the first start, set CLUSTER_ID on all nodes to the output of `yeoul storage random-uuid`";

@@ -7,7 +7,7 @@ use host::sim::SimDisk;
 use host::{Disk, File, OpenMode};
 use quorum::QuorumError;
 use storage::files::load_whole;
-use storage::files::quorum_state::{self, QuorumState};
+use storage::files::quorum_state::{self, QuorumState, StateVersion};
 use storage::{LogDir, LogDirOptions, StorageError};
 
 use crate::support::{DIR, batches, fresh, has_topic, host, small_options, start};
@@ -81,6 +81,19 @@ async fn the_only_voter_ignores_a_quorum_state_with_the_last_possible_epoch() {
     let state = quorum_state::load(&disk, Path::new(STATE)).unwrap().unwrap();
     quorum_state::store(&disk, Path::new(STATE), &QuorumState { leader_epoch: i32::MAX, ..state }).unwrap();
     assert_eq!(start(host(&disk, 2)).await.unwrap().quorum.leader_epoch(), 2);
+}
+
+#[sim::test]
+async fn a_node_of_a_larger_static_quorum_does_not_start_alone() {
+    for voters in [vec![1, 2, 3], vec![1, 2], vec![100]] {
+        let Stopped { disk, .. } = stopped().await;
+        let state = quorum_state::load(&disk, Path::new(STATE)).unwrap().unwrap();
+        let state = QuorumState { version: StateVersion::Voters(voters), ..state };
+        quorum_state::store(&disk, Path::new(STATE), &state).unwrap();
+        for seed in [2, 3] {
+            assert!(matches!(start(host(&disk, seed)).await, Err(QuorumError::Voters(_))));
+        }
+    }
 }
 
 #[sim::test]

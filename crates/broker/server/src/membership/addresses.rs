@@ -31,7 +31,11 @@ pub(crate) async fn warn_while_shared(node: Arc<Node>) {
 /// Returns another broker and the own endpoint that it advertises too. Clients never get the address of a fenced broker.
 fn shared(cluster: &Cluster, own_id: i32) -> Option<(i32, &BrokerEndpoint)> {
     let own = &cluster.broker(own_id)?.end_points;
-    let is_same = |a: &BrokerEndpoint, b: &BrokerEndpoint| a.port == b.port && a.host.eq_ignore_ascii_case(&b.host);
+    // The image gives each container this listener, only for the login of its console.
+    let is_private = |it: &BrokerEndpoint| it.name == "CONSOLE" && config::is_loopback(&it.host);
+    let is_same = |a: &BrokerEndpoint, b: &BrokerEndpoint| {
+        a.port == b.port && a.host.eq_ignore_ascii_case(&b.host) && !is_private(a)
+    };
     cluster.brokers_and_witness().filter(|other| other.broker_id != own_id && !other.fenced).find_map(|other| {
         Some((other.broker_id, own.iter().find(|own| other.end_points.iter().any(|theirs| is_same(own, theirs)))?))
     })

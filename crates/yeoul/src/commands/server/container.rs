@@ -99,6 +99,14 @@ pub fn shared_cluster_id(config: &BrokerConfig) -> Option<String> {
     (!is_alone && !node.voters.is_empty()).then(|| SHARED_CLUSTER_ID.to_owned())
 }
 
+/// Warns if a broker listens only on the loopback interface, which a published port does not reach.
+pub fn warn_of_loopback(config: &BrokerConfig) {
+    if config.node.roles.broker && config.network.listeners.iter().all(config::Listener::is_loopback) {
+        let hint = "omit the host in KAFKA_LISTENERS, as in PLAINTEXT://:9092. Keep it in KAFKA_ADVERTISED_LISTENERS";
+        tracing::warn!(hint, "the broker listens only on the loopback interface, so its published ports do not work");
+    }
+}
+
 /// Prints the phrases of Apache Kafka's log for which the modules of Testcontainers wait.
 pub fn announce(node_id: i32) {
     let line = format!(

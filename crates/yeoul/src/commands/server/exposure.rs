@@ -22,9 +22,11 @@ fn open_listeners(config: &BrokerConfig) -> Option<String> {
     let has_authorizer = !config.get(AUTHORIZER_CLASS_NAME).is_empty();
     let result = if has_authorizer { "has the permissions of User:ANONYMOUS" } else { "may read and change all data" };
     let addresses = open.iter().map(ToString::to_string).reduce(|all, next| format!("{all}, {next}"))?;
-    Some(format!(
-        "{lack}: everyone who can connect to {addresses} {result}. Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1"
-    ))
+    let remedy = match super::container::is_inside() {
+        true => "For TLS and logins, see docs/containers.md or docs/kubernetes.md",
+        false => "Run `yeoul security init` to set up TLS and logins, or listen on 127.0.0.1",
+    };
+    Some(format!("{lack}: everyone who can connect to {addresses} {result}. {remedy}"))
 }
 
 fn authenticates(config: &BrokerConfig, listener: &Listener) -> bool {
