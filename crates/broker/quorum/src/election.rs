@@ -39,14 +39,14 @@ fn load_file(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<
     }
 }
 
-/// Fails if the configured voters of a static quorum contain no majority of the stored ones. Both groups could then elect a leader.
+/// Fails if the configured voters of a static quorum lack too many of the stored ones. Both groups could then elect a leader.
 pub(crate) fn refuse_split(disk: &dyn Disk, dir: &Path, configured: &[i32]) -> Result<(), QuorumError> {
     let path = dir.join(quorum_state::NAME);
     // `load` has dealt with a damaged file.
     let Ok(Some(QuorumState { version: StateVersion::Voters(stored), .. })) = quorum_state::load(disk, &path) else {
         return Ok(());
     };
-    if stored.is_empty() || stored.iter().filter(|id| configured.contains(id)).count() > stored.len() / 2 {
+    if stored.is_empty() || keeps_enough(&stored, configured) {
         return Ok(());
     }
     Err(QuorumError::Voters(format!(
@@ -55,6 +55,13 @@ pub(crate) fn refuse_split(disk: &dyn Disk, dir: &Path, configured: &[i32]) -> R
          recover-quorum --help`. If they have never run, delete {}",
         path.display()
     )))
+}
+
+/// Most voters must stay, and a new majority must be larger than any former minority.
+fn keeps_enough(stored: &[i32], configured: &[i32]) -> bool {
+    let majority = |voters: &[i32]| voters.len() / 2 + 1;
+    let kept = stored.iter().filter(|id| configured.contains(id)).count();
+    kept >= majority(stored) && majority(configured) + majority(stored) > stored.len()
 }
 
 fn from_file(state: &QuorumState) -> ElectionState {
@@ -108,6 +115,12 @@ pub(crate) fn write(disk: &dyn Disk, dir: &Path, state: &QuorumState, is_blank: 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_static_quorum_shrinks_by_one_voter_at_a_time() {
+        let five = [1, 2, 3, 4, 5];
+        assert_eq!([5, 4, 3, 1].map(|count| keeps_enough(&five, &five[..count])), [true, true, false, false]);
+    }
 
     #[test]
     fn a_follower_keeps_its_vote_and_its_leader() {

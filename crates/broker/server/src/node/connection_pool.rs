@@ -84,7 +84,5 @@ impl Lease<'_> {
 /// An outdated DNS answer can lead a connection to another node. Only a new connection looks the name up again.
 fn may_be_from_wrong_node(response: &impl Struct) -> bool {
     let errors = [ErrorCode::NotController, ErrorCode::NotLeaderOrFollower, ErrorCode::NotCoordinator];
-    let mut is_found = false;
-    response.visit_errors(&mut |code| is_found |= errors.contains(&ErrorCode::from(code)));
-    is_found
+    errors.into_iter().any(|error| super::controller_channel::has_error(response, error))
 }
