@@ -74,7 +74,7 @@ def gap_after_outage(cluster):
     topic.write("a", producer=(7, 0, 0))
     with closing(cluster[1].connect()) as connection:
         def send(sequence):
-            return connection.ask(*topic.produce_request("b", producer=(7, 0, sequence)))["responses"][0]["partition_responses"][0]
+            return send_batch(connection, topic, 7, sequence)
         cluster[3].pause()
         topic.write("c", acks=1)
         topic.wait_for(isr={1, 2})
@@ -86,4 +86,39 @@ def gap_after_outage(cluster):
         expect(send(3), "OUT_OF_ORDER_SEQUENCE_NUMBER")
 
 
-SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage]
+def first_batch(cluster):
+    """the second batch of a new producer does not overtake the first, which a broker has rejected before it became the leader"""
+    topic = Topic(cluster, "first", [1, 2, 3])
+    topic.write("a")
+    with closing(cluster[2].connect()) as connection:
+        expect(send_batch(connection, topic, 7, 0), "NOT_LEADER_OR_FOLLOWER")
+        cluster[1].stop()
+        topic.wait_for(leader=2)
+        topic.write("b")
+        if cluster[2].kind == "yeoul":  # Apache Kafka has no such rule
+            expect(send_batch(connection, topic, 7, 1), "NOT_LEADER_OR_FOLLOWER")
+        for sequence in (0, 1):
+            expect(send_batch(connection, topic, 7, sequence))
+    topic.check_values("ab01")
+    cluster.start()
+
+
+def forgotten_producer(cluster):
+    """librdkafka, whose first batch can be at another broker, continues in the middle of its sequence only with a retry"""
+    topic = Topic(cluster, "forgotten", [2, 3])
+    topic.write("a")
+    with closing(cluster[2].connect()) as connection:
+        connection.ask("ApiVersions", 4, {"client_software_name": "librdkafka", "client_software_version": "2"})
+        for error in ["NOT_LEADER_OR_FOLLOWER", "NONE"] if cluster[2].kind == "yeoul" else ["NONE"]:
+            for sequence in (5, 6):
+                expect(send_batch(connection, topic, 7, sequence), error)
+        expect(send_batch(connection, topic, 8, 0))
+    topic.check_values("a560")
+
+
+def send_batch(connection, topic, producer_id, sequence):
+    """The value of the record is its sequence number."""
+    return connection.ask(*topic.produce_request(str(sequence), producer=(producer_id, 0, sequence)))["responses"][0]["partition_responses"][0]
+
+
+SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage, forgotten_producer, first_batch]

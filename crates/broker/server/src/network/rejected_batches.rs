@@ -6,13 +6,17 @@
 //! - librdkafka sends it to a new leader, while its thread for the former leader still queues the retries (librdkafka#4953).
 //!
 //! A producer's retries start with its oldest batch. If that batch has a gap, the partition has lost records, and the producer learns it.
+//!
+//! A log sees no gap in the first batch of an unknown producer. If it appended a batch that has overtaken a retry, librdkafka would report
+//! the success of both batches, and never send the earlier one again. So the connection rejects that batch before the append.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use host::threads::Mutex;
-use protocol::ErrorCode;
+use protocol::messages::produce_request::TopicProduceData;
 use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use protocol::{ErrorCode, Uuid};
 
 use super::{Peer, Software};
 
@@ -24,17 +28,39 @@ const PARTITIONS_MAX: usize = 1024;
 pub(crate) struct RejectedBatches(OnceLock<Mutex<Rejections>>);
 
 impl Peer {
+    /// Whether the gaps of a request get a retry. Only librdkafka needs that in a transaction: other producers abort it after a gap.
+    pub(crate) fn revises_gaps(&self, is_transactional: bool) -> bool {
+        !is_transactional || self.can_reorder()
+    }
+
+    /// Whether the batch of an unknown producer must count as a gap. [`Peer::revise_gap`] then asks for a retry, in which the oldest batch
+    /// passes with any sequence number, because the log can have forgotten its producer.
+    pub(crate) fn may_overtake(&self, topic: &TopicProduceData, index: i32, sequence: i32) -> bool {
+        let partition = (hash(&topic.name, topic.topic_id), index);
+        sequence > 0 && self.rejections().lock().may_overtake(partition, sequence, self.can_reorder())
+    }
+
     /// Notes the outcome of an append, and replaces an error that a retry can resolve. `sequence` is the batch's first sequence number.
     pub(crate) fn revise_gap(&self, topic: &TopicProduceResponse, batch: &mut PartitionProduceResponse, sequence: i32) {
         if self.rejected_batches.0.get().is_none() && batch.error_code == 0 {
             return;
         }
-        let can_reorder = self.software.get().is_some_and(Software::is_librdkafka);
-        let hash = crc32c::crc32c_append(crc32c::crc32c(topic.name.as_bytes()), &topic.topic_id.0);
-        let mut rejections = self.rejected_batches.0.get_or_init(Mutex::default).lock();
+        let partition = (hash(&topic.name, topic.topic_id), batch.index);
         batch.error_code =
-            rejections.revise((hash, batch.index), sequence, batch.error_code.into(), can_reorder).code();
+            self.rejections().lock().revise(partition, sequence, batch.error_code.into(), self.can_reorder()).code();
     }
+
+    fn can_reorder(&self) -> bool {
+        self.software.get().is_some_and(Software::is_librdkafka)
+    }
+
+    fn rejections(&self) -> &Mutex<Rejections> {
+        self.rejected_batches.0.get_or_init(Mutex::default)
+    }
+}
+
+fn hash(topic: &str, id: Uuid) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c(topic.as_bytes()), &id.0)
 }
 
 struct Rejection {
@@ -50,6 +76,14 @@ struct Rejection {
 struct Rejections(BTreeMap<(u32, i32), Rejection>);
 
 impl Rejections {
+    /// True only if [`Rejections::revise`] gives the gap a retry.
+    fn may_overtake(&self, partition: (u32, i32), sequence: i32, can_reorder: bool) -> bool {
+        match self.0.get(&partition) {
+            Some(last) => is_after(sequence, last.sequence) || (can_reorder && !last.had_retry),
+            None => can_reorder && (self.0.len() < PARTITIONS_MAX || self.0.values().any(|last| !last.had_retry)),
+        }
+    }
+
     fn revise(&mut self, partition: (u32, i32), sequence: i32, error: ErrorCode, can_reorder: bool) -> ErrorCode {
         let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
         let (revised, had_retry) = match self.0.remove(&partition) {
@@ -118,6 +152,17 @@ mod tests {
         assert_eq!(revised(true, [(1, GAP), (1, GAP)]), [RETRY, GAP]);
         assert_eq!(revised(true, [(1, GAP), (2, GAP), (1, GAP)]), [RETRY, RETRY, GAP]);
         assert_eq!(revised(false, [(1, OUTAGE), (2, GAP), (1, GAP)]), [OUTAGE, OUTAGE, GAP]);
+    }
+
+    #[test]
+    fn old_outages_of_many_partitions_let_no_batch_overtake() {
+        let mut rejections = Rejections::default();
+        for number in 0..2000 {
+            rejections.revise((1, number), 1, OUTAGE, true);
+        }
+        assert!(rejections.may_overtake((0, 0), 5, true));
+        assert_eq!(rejections.revise((0, 0), 5, GAP, true), RETRY);
+        assert!(!rejections.may_overtake((0, 0), 5, true));
     }
 
     #[test]

@@ -283,8 +283,7 @@ impl Work {
                 BatchState::Refused(response) => response,
                 BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
             };
-            // A transactional producer aborts before it changes its epoch, so it writes no duplicates.
-            if self.verification.is_none() {
+            if call.peer.revises_gaps(self.verification.is_some()) {
                 call.peer.revise_gap(&responses[batch.topic], &mut response, batch.sequence);
             }
             responses[batch.topic].partition_responses.push(response);

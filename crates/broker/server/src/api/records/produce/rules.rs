@@ -58,7 +58,12 @@ impl Rules {
     ) -> Result<BatchState, ErrorCode> {
         let verification = self.verification.as_ref().map_err(|error| *error)?;
         let partition = self.find(broker, topic, index, &records)?;
-        if let Some(header) = BatchHeader::parse(&records).ok().filter(BatchHeader::has_producer_id) {
+        let is_unknown = |it: &BatchHeader| it.has_producer_id() && !partition.log.has_producer(it.producer_id);
+        if let Some(header) = BatchHeader::parse(&records).ok().filter(is_unknown) {
+            let peer = &call.peer;
+            if peer.revises_gaps(verification.is_some()) && peer.may_overtake(topic, index, header.base_sequence) {
+                return Err(ErrorCode::OutOfOrderSequenceNumber);
+            }
             broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, || call.holder())?;
         }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
