@@ -78,8 +78,8 @@ networkPolicy:
   # The peers that can reach the other ports, in the format of a NetworkPolicy. By default, all.
   clients: []
 
-# The pause between two restarts. The other pods can have the old address in their DNS cache for this time.
-minReadySeconds: 30
+# A pod of a cluster is ready after this time at the earliest, because the DNS caches can still have its old address.
+readyDelaySeconds: 30
 # The pods mount their volumes but start no node, so that you can run `yeoul storage` in them.
 maintenance: false
 

@@ -68,6 +68,7 @@ yeoul.console.listener.name=CLIENTS
 {{ include "yeoul.loginSettings" . }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
+{{- if and (eq $key "super.users") $.Values.auth.secretName }}{{ $value = print "User:admin;User:node;" $value }}{{ end }}
 {{- /* JSON has the escapes of a properties file, and writes large numbers without an exponent. */}}
 {{ $key }}={{ toRawJson $value | trimPrefix "\"" | trimSuffix "\"" }}
 {{- end }}

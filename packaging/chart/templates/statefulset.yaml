@@ -17,7 +17,6 @@ spec:
   podManagementPolicy: Parallel
   # With a partition, a deleted pod always returns with the new template, which matches the new settings.
   updateStrategy: {type: RollingUpdate, rollingUpdate: {partition: 0}}
-  minReadySeconds: {{ .Values.minReadySeconds }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "yeoul.labels" . | nindent 6 }}
@@ -55,7 +54,8 @@ spec:
           command: [sleep, infinity]
           {{- else }}
           command: [yeoul]
-          args: [server, /etc/yeoul/settings/$(POD_NAME).properties, --environment]
+          # No variable, such as KAFKA_LOG_DIRS from another chart, may move the logs off the volume.
+          args: [server, /etc/yeoul/settings/$(POD_NAME).properties, --environment, --override, log.dirs=/data/log, --override, metadata.log.dir=/data/log]
           # A node is live during a recovery and without a quorum, because a restart helps in neither case.
           livenessProbe:
             httpGet: {path: /health/live, port: http, scheme: {{ $scheme }}}
@@ -64,6 +64,8 @@ spec:
             failureThreshold: 12
           readinessProbe:
             httpGet: {path: /health/caught-up, port: http, scheme: {{ $scheme }}}
+            # A drain ignores minReadySeconds. So does the rollout of parallel pods in many versions of Kubernetes.
+            initialDelaySeconds: {{ eq (int .Values.brokers) 1 | ternary 0 .Values.readyDelaySeconds }}
             periodSeconds: 3
             timeoutSeconds: 5
             failureThreshold: 3

@@ -10,9 +10,13 @@
 {{- fail "Five controllers need at least five brokers. Raise brokers, or set controllers=3." }}
 {{- end }}
 {{- range list "node.id" "broker.id" "process.roles" "controller.quorum.voters" "controller.quorum.bootstrap.servers" "controller.listener.names"
-  "log.dir" "log.dirs" "metadata.log.dir" "listeners" "advertised.listeners" "yeoul.http.listener" "yeoul.http.ssl.enable" }}
+  "log.dir" "log.dirs" "metadata.log.dir" "listeners" "advertised.listeners" "yeoul.http.listener" "yeoul.http.ssl.enable"
+  "inter.broker.listener.name" "listener.security.protocol.map" }}
 {{- if hasKey $.Values.settings . }}
 {{- fail (printf "The volumes, services and probes depend on the chart's value of %s. Remove it from settings." .) }}
+{{- end }}
+{{- with toJson $.Values.extraEnv | regexFind (printf `"KAFKA_(CFG_)?%s"` (upper . | replace "." "_")) }}
+{{- fail (printf "The variable %s replaces a setting on which the volumes, services and probes depend. Remove it from extraEnv." .) }}
 {{- end }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
@@ -54,12 +58,28 @@
   .CLUSTER_ID .VOTERS $.Release.Namespace $.Release.Name) }}
 {{- end }}
 {{- end }}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "yeoul/brokers" 0 | int }}
+{{- with and $auth.secretName (lookup "v1" "Secret" .Release.Namespace $auth.secretName).data }}
+{{- $passwords := . }}
+{{- range concat (list "admin" "node") $auth.users }}
+{{- if not (get $passwords . | b64dec | regexMatch `^[^"\\\r\n]+$`) }}
+{{- fail (printf "The secret %s needs a password for %s without a double quote, a backslash or a line break. Create it with --from-literal=%s=PASSWORD." $auth.secretName . .) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- range dig "spec" "template" "spec" "volumes" list $set }}
+{{- if and (eq .name "auth") (not $auth.secretName) (not $auth.allowAnonymous) }}
+{{- fail "This upgrade would turn the logins off. Add your values with -f. To open the cluster to everybody, set auth.allowAnonymous=true." }}
+{{- end }}
+{{- end }}
+{{- $installed := $set | dig "metadata" "annotations" "yeoul/brokers" 0 | int }}
 {{- if and (eq $brokers 2) (gt $installed 2) }}
 {{- fail "Broker 2 would become a witness, which keeps no records. Keep at least three brokers." }}
 {{- end }}
-{{- range untilStep $brokers $installed 1 }}
-{{- if not (has (toString .) (toStrings $.Values.drainedBrokers)) }}
-{{- fail (printf "Broker %d can still have replicas. Run `yeoul rebalance --drain %d --execute`, and then add %d to drainedBrokers." . . .) }}
+{{- /* Unlike the StatefulSet, the claims outlast `helm uninstall`. */}}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items }}
+{{- $id := regexFind (printf "^data-%s-[0-9]+$" $name) .metadata.name | regexFind "[0-9]+$" }}
+{{- if and (ge (atoi $id) (include "yeoul.pods" $ | atoi)) (not (has $id (toStrings $.Values.drainedBrokers))) }}
+{{- fail (printf "The volume %s can still have replicas. Raise brokers. To remove its broker, run `yeoul rebalance --drain %s --execute`, and then add %s to drainedBrokers." .metadata.name $id $id) }}
 {{- end }}
 {{- end }}

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from tests.harness.suite import Suite, selected
-from tests.operations.kubernetes import rendering, scenarios
+from tests.operations.kubernetes import records, rendering, scenarios
 from tests.operations.kubernetes.control_plane import control_plane
 
 # The end of the first process ends all others, and removes their mounts and addresses.
@@ -18,6 +18,7 @@ def main():
     clusters = [area for area in areas if area in scenarios.AREAS]
     if clusters and os.getpid() != 1:
         return run_isolated()
+    suite.step(records.anomalies.__doc__, records.anomalies)
     if "rendering" in areas:
         rendering.run(suite)
     if clusters:

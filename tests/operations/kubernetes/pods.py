@@ -32,7 +32,7 @@ class Pod:
         self.path = f"/api/v1/namespaces/{self.metadata['namespace']}"
         self.ip, self.folder = f"10.1.0.{self.number}", folder / f"pod-{self.number}"
         self.log = folder / f"{self.name}.log"
-        self.process = self.stopped_at = None
+        self.process = self.started_at = self.stopped_at = None
         self.stop_signal = signal.SIGTERM
         self.is_ready, self.crashes, self.failures, self.probed_at = False, 0, {}, {}
         self.sandbox = subprocess.Popen(["unshare", "--net", "--mount", "sh", "-ec", f"{self.mounts()}\necho; exec cat"],
@@ -100,6 +100,7 @@ class Pod:
         words = [re.sub(r"\$\((\w+)\)", lambda found: self.variables[found[1]], word) for word in self.container["command"] + self.container.get("args", [])]
         with open(self.log, "a") as log:
             self.process = subprocess.Popen([*self.inside(), *words], env=self.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.started_at = time.monotonic()
         self.failures.clear()
         self.report(False)
 
@@ -117,7 +118,7 @@ class Pod:
         """The new result, or None if the previous result still applies."""
         if not (probe := self.container.get(kind)):
             return True
-        if time.monotonic() < self.probed_at.get(kind, 0) + probe["periodSeconds"]:
+        if time.monotonic() < max(self.started_at + probe.get("initialDelaySeconds", 0), self.probed_at.get(kind, 0) + probe["periodSeconds"]):
             return None
         request = probe["httpGet"]
         (port,) = [port["containerPort"] for port in self.container["ports"] if port["name"] == request["port"]]

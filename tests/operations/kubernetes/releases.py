@@ -2,28 +2,28 @@
 
 import itertools
 import threading
-from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from confluent_kafka import Producer
 
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import same, wait_until
 from tests.harness.isolation import read_committed
 from tests.operations.kubernetes.control_plane import MACHINE, api, http
 from tests.operations.kubernetes.machines import Machines
 from tests.operations.kubernetes.programs import SECONDS_MAX, helm, output
+from tests.operations.kubernetes.records import check_records
 
 TOPIC, PARTITIONS = "orders", 6
 BALANCERS = ["127.0.0.10", "127.0.0.11", "127.0.0.12"]
-PASSWORDS = {"admin": "a+/=$1", "node": "of-node", "shop": "of-shop"}
+PASSWORDS = {"admin": "a+/=$1 ;'#${env:HOME}여울", "node": "of-node", "shop": "of-shop"}
 
 
 class Release:
     """The release `yeoul` in a new namespace, which admits only pods of the level `restricted`."""
 
     def __init__(self, namespace, folder, values):
-        self.namespace, self.folder, self.values = namespace, folder / namespace, {"minReadySeconds": 0} | values
+        self.namespace, self.folder, self.values = namespace, folder / namespace, {"readyDelaySeconds": 1} | values
         self.domain = f"{namespace}.svc.cluster.local"
         self.acknowledged, self.numbers = set(), itertools.count()
         self.folder.mkdir()
@@ -116,13 +116,10 @@ class Release:
         same((producer.flush(SECONDS_MAX), errors), (0, []))
 
     def verify(self):
-        """The topic has each acknowledged record once, at its offset, and no other record."""
-        found = Counter()
-        for partition, offset, number in map(identity, read_committed("", TOPIC, PARTITIONS, self.client())):
-            # librdkafka reports no offset if it concludes the success of a batch from the success of a later batch.
-            found[partition, None if (partition, None, number) in self.acknowledged else offset, number] += 1
-        expected = Counter(self.acknowledged)
-        check(found == expected, f"(partition, offset, value): lost {list(expected - found)}, unexpected {list(found - expected)}")
+        check_records(self.acknowledged, list(map(identity, read_committed("", TOPIC, PARTITIONS, self.client()))))
+
+    def summary(self):
+        return f"{len(self.acknowledged)} records, {sum(offset is None for _, offset, _ in self.acknowledged)} acknowledged without an offset"
 
     def close(self):
         self.machines.close()

@@ -70,6 +70,11 @@ def settings():
     same([node["log.retention.bytes"], node["min.insync.replicas"], node["a"]], ["1000000000000", "3", r'b\\c=\"d\"'])
 
 
+def super_users():
+    """further super users do not lock out the nodes"""
+    same(nodes(rendered(**SECURED, settings={"super.users": "User:shop"}))[0]["super.users"], "User:admin;User:node;User:shop")
+
+
 def ports():
     """other pods cannot reach the ports between nodes, and Prometheus finds each pod once"""
     objects = rendered(**SECURED, metrics={"serviceMonitor": {"enabled": True, "secretName": "prometheus"}})
@@ -86,6 +91,7 @@ def mistakes():
     for reason, values in [("replicas", {"replicas": 3}), ("Raise brokers", {"controllers": 5}), ("Complete zones.racks", {"zones": {"racks": ["a"]}}),
                            ("Remove it from settings", {"settings": {"log.dirs": "/tmp"}}), ("Set auth.secretName", {"external": {"type": "NodePort"}}),
                            ("in quotes", {"settings": {"log.flush.interval.messages": 2**63 - 1}}),
+                           ("brokers", {"brokers": None}), ("Remove it from extraEnv", {"extraEnv": [{"name": "KAFKA_CFG_NODE_ID", "value": "1"}]}),
                            ("image.tag", {"image": {"repository": "example.com:5000/yeoul:1"}}),
                            ("external.hosts", SECURED | {"external": {"type": "LoadBalancer", "hosts": ["a", "a", "b"]}})]:
         refused(reason, rendered, **values)
@@ -101,5 +107,5 @@ def page():
 
 
 def run(suite):
-    for rule in (versions, shapes, stable, restarts, settings, ports, mistakes, page):
+    for rule in (versions, shapes, stable, restarts, settings, super_users, ports, mistakes, page):
         suite.step(rule.__doc__, rule)

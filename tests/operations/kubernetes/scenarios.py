@@ -6,6 +6,7 @@ import signal
 import ssl
 from contextlib import closing
 
+from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 
 from tests.harness.checks import check, same
@@ -99,6 +100,7 @@ def rolling(release):
         release.pod(1).configure_network(f"rule del {rule}")
         release.wait()
     same((set(machines.ready_counts), last.process.returncode), ({2}, 0))
+    return release.summary()
 
 
 def check_waits(release, pod):
@@ -127,7 +129,22 @@ def lost_volume(release):
         for number in (0, 2, 1):
             lose_volumes(release, number)
             release.wait()
-    return f"{len(release.acknowledged)} records, {sum(offset is None for _, offset, _ in release.acknowledged)} acknowledged without an offset"
+    return release.summary()
+
+
+def lost_while_away(release):
+    """a broker loses its volume while another broker is away, and the third pod has the newest records"""
+    rules = [f"ipproto tcp {side} 9091-9093 prohibit" for side in ("sport", "dport")]
+    with release.load():
+        release.machines.before_start = lambda pod: pod.configure_network("\n".join(f"rule add {rule}" for rule in rules))
+        release.kubectl("delete", "pod", "yeoul-1")
+        away = release.pod(1)
+        release.machines.before_start = lambda pod: None
+        release.wait_for_writes()
+        lose_volumes(release, 0)
+        away.configure_network("\n".join(f"rule del {rule}" for rule in rules))
+        release.wait()
+    return release.summary()
 
 
 def lost_majority(release):
@@ -173,6 +190,7 @@ def scaling(release):
         release.yeoul("rebalance --remove 3 --execute --sample-seconds 1")
     same(release.machines.pods, before)
     refused("would become a witness", release.upgrade, brokers=2)
+    refused("data-yeoul-3 can still have replicas", release.upgrade, drainedBrokers=[])
 
 
 def third_broker(release):
@@ -198,6 +216,42 @@ def fixed_voters(release):
     release.verify()
 
 
+def foreign_variables(release):
+    """the variables of another chart do not move the logs off the volume"""
+    release.kubectl("create", "configmap", "old", "--from-literal=KAFKA_LOG_DIRS=/tmp/logs", "--from-literal=KAFKA_METADATA_LOG_DIR=/tmp/metadata")
+    release.upgrade(extraEnvFrom=[{"configMapRef": {"name": "old"}}])
+    release.wait()
+    release.verify()
+
+
+def full_volume(release):
+    """a node with a full volume stays in the service, so that a client can delete a topic"""
+    def shrink(pod):
+        output("nsenter", "-t", pod.sandbox.pid, "--mount", "mount", "-t", "tmpfs", "-o", "size=200m", "small", pod.folder / "root/data")
+
+    release.machines.before_start = shrink
+    release.kubectl("delete", "pod", "yeoul-0")
+    release.wait()
+    release.yeoul("topics --create --topic large")
+    refused("No space left", release.pod(0).execute, "dd", "if=/dev/zero", "of=/data/filler", "bs=1M")
+    producer = Producer(release.client() | {"message.timeout.ms": 5000})
+    release.until(lambda: producer.produce("large", bytes(900_000)) or release.get(0, "/health/ready")[0] == 503, "the node rejects records")
+    same(release.get(0, "/health/caught-up")[0], 200)
+    release.yeoul("topics --delete --topic large")
+
+
+def wrong_passwords(release):
+    """Helm refuses a password that is missing, or that a node would misread"""
+    for password in (None, "", "from-echo\n", 'a"b', "a\\b"):
+        api(f"{release.machines.path}/secrets/logins", "PATCH", {"data": {"new": password and base64.b64encode(password.encode()).decode()}})
+        refused("needs a password for new", release.upgrade, auth={"secretName": "logins", "users": ["new"]})
+
+
+def forgotten_values(release):
+    """Helm refuses an upgrade that turns the logins off by accident"""
+    refused("turn the logins off", release.upgrade, auth={}, external={})
+
+
 def only_volume(release):
     """a single node starts empty after the loss of its volume"""
     lose_volumes(release, 0)
@@ -220,11 +274,11 @@ BALANCED = SECURED | {"external": {"type": "LoadBalancer", "hosts": BALANCERS}}
 LAPTOP = {"nodeSelector": {"kubernetes.io/hostname": "laptop"}, "tolerations": [{"key": "laptop", "operator": "Exists"}]}
 AREAS = {
     "laptop": (OPEN | LAPTOP, [page, rollback]),
-    "single": (OPEN | {"brokers": 1}, [restart, fixed_voters, only_volume]),
-    "secured-single": (BALANCED | {"brokers": 1}, [restart]),
-    "three": (OPEN | {"brokers": 3}, [racks, rolling, lost_volume, scaling, console_later, lost_majority, recovery, lost_volume]),
+    "single": (OPEN | {"brokers": 1}, [restart, fixed_voters, foreign_variables, only_volume, full_volume]),
+    "secured-single": (BALANCED | {"brokers": 1}, [restart, forgotten_values, wrong_passwords]),
+    "three": (OPEN | {"brokers": 3}, [racks, rolling, lost_volume, lost_while_away, scaling, console_later, lost_majority, recovery, lost_volume]),
     "secured-three": (BALANCED | {"brokers": 3}, [renewal, rolling, lost_volume, restart]),
-    "witness": (ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}}, [racks, rolling, lost_volume, restart, third_broker]),
+    "witness": (ENCRYPTED | {"brokers": 2, "zones": {"racks": ZONES}}, [racks, rolling, lost_volume, lost_while_away, restart, third_broker]),
     "secured-witness": (BALANCED | {"brokers": 2}, [rolling, lost_volume, lost_majority]),
 }
 

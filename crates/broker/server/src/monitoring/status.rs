@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::Clock;
 use host::threads::Mutex;
 use metadata::{Index, Partition};
-use storage::LogDir;
+use storage::{LogDir, StorageError};
 
 use crate::Broker;
 use crate::monitoring::metrics::NextRecords;
@@ -78,16 +78,17 @@ impl BrokerStatus {
                 vec!["the broker is starting: loading logs and metadata".into()]
             }
             Stage::Stopping => vec!["the broker is stopping".into()],
-            Stage::Serving(serving) => serving.problems(),
+            Stage::Serving(serving) => serving.problems(LogDir::refusal),
         }
     }
 
     /// Returns the reasons why a rolling restart must wait for this node: it is not ready, or has not caught up since its start.
     ///
-    /// A later lag does not count. Under overload, all brokers can lag at once, and a load balancer would then have no broker left.
+    /// A later lag and a full disk do not count. Both can hit all brokers at once, and a load balancer would then have no broker left
+    /// through which clients can read or delete records.
     pub(crate) fn not_caught_up_reasons(&self) -> Vec<String> {
         let Stage::Serving(serving) = self.stage() else { return self.not_ready_reasons() };
-        let mut reasons = serving.problems();
+        let mut reasons = serving.problems(LogDir::essential_refusal);
         if !self.has_caught_up.load(Ordering::Relaxed) {
             reasons.extend(serving.backlog());
             self.has_caught_up.fetch_or(reasons.is_empty(), Ordering::Relaxed);
@@ -114,9 +115,9 @@ impl Serving {
         (count > 0).then(|| format!("replicas that are not in sync yet: {count}"))
     }
 
-    fn problems(&self) -> Vec<String> {
+    fn problems(&self, refusal: fn(&LogDir) -> Option<StorageError>) -> Vec<String> {
         // Health checks need no login, and the path in an error can contain the name of a topic.
-        let failing = self.log_dirs.iter().filter(|dir| dir.refusal().is_some()).map(|dir| {
+        let failing = self.log_dirs.iter().filter(|dir| refusal(dir).is_some()).map(|dir| {
             format!("cannot write to the journal of {}: the broker's log has the cause", dir.path().display())
         });
         failing.chain(self.registration_problem().map(str::to_owned)).collect()
