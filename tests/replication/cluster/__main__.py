@@ -56,6 +56,7 @@ LONG_LAYOUTS = {
     "lost quorum, files": Layout([lost_quorum.damaged_log, lost_quorum.deleted_log], [COMBINED] * 3, {}, ["yeoul"] * 3, voters.format_dynamic),
     "lost quorum, outdated": Layout([lost_quorum.outdated_survivor], [COMBINED] * 3, kinds=["yeoul"] * 3),
     "lost quorum, only brokers": Layout([lost_quorum.broker_survives], [CONTROLLER, BROKER, BROKER], kinds=["yeoul"] * 3),
+    "lost quorum, formatted": Layout([lost_quorum.foreign_snapshot], [CONTROLLER, BROKER], kinds=["yeoul"] * 2),
     "lost quorum, split": Layout([lost_quorum.second_quorum], [COMBINED], kinds=["yeoul"]),
     "bad machines, separate roles": Layout(bad_machines.BROKER_SCENARIOS, SEPARATE, bad_machines.PROPERTIES, ["yeoul"] * 4),
     "bad machines, combined roles": Layout(bad_machines.NODE_SCENARIOS, [COMBINED] * 3, kinds=["yeoul"] * 3),

@@ -1,5 +1,6 @@
 """Controllers lose their metadata logs, or form two quorums. Each scenario follows the advice that the program prints."""
 
+import itertools
 import json
 import shutil
 
@@ -7,7 +8,7 @@ from tests.harness.bad_disks import flip_middle_byte
 from tests.harness.checks import check
 from tests.harness.replica_logs import directory_of
 from tests.replication.cluster.topics import Topic
-from tests.replication.cluster.voters import controller_address, expect_exit, run_replacement, wait_for_line, wait_for_voters, yeoul
+from tests.replication.cluster.voters import PROPERTIES, controller_address, expect_exit, run_replacement, wait_for_line, wait_for_voters, yeoul
 
 
 def recover_quorum(node, *flags):
@@ -127,6 +128,27 @@ def broker_survives(cluster):
     wait_for_voters(cluster, 1, broker.id)
     topic.write("c")
     topic.check_values("abc")
+
+
+def foreign_snapshot(cluster):
+    """a paused broker keeps the files of its partitions when a controller that was formatted again sends a snapshot"""
+    def grows_past(offset):
+        yeoul("configs", "--bootstrap-controller", controller_address(controller), "--alter", "--broker-defaults", "--add-config", f"log.roll.ms={next(values)}")
+        return min((int(file.stem) for file in directory_of(controller, "__cluster_metadata", 0).glob("0*.log")), default=0) > offset
+    values = itertools.count(10**9)
+    controller, broker = cluster.nodes
+    Topic(cluster, "forgotten", [2]).write("only copy")
+    broker.pause()
+    controller.stop()
+    _, end_offset = position(controller)
+    controller.replace_disk()
+    controller.extra |= PROPERTIES | {"metadata.log.segment.ms": 100}
+    start_without_waiting(controller)
+    cluster.until(lambda: controller.quorum() and grows_past(end_offset), "the new log starts behind the old one", 180)
+    broker.resume()
+    wait_for_line(broker, "renamed a stray")
+    broker.kill()
+    check(any(b"only copy" in file.read_bytes() for file in broker.data.glob("forgotten-0*-stray/*.log")), "the record is gone")
 
 
 def second_quorum(cluster):

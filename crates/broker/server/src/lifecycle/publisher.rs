@@ -241,7 +241,12 @@ impl Publisher {
         let before = self.published.get();
         let deleted = before.image.topics.iter().filter(|topic| committed.image.topics.by_id(topic.id).is_none());
         let deleted_topics = deleted.map(|topic| (topic.id, Arc::clone(topic))).collect();
-        self.delete_topics(&Delta { deleted_topics, ..Delta::default() });
+        let logs = self.remove_topics(&Delta { deleted_topics, ..Delta::default() });
+        // Controllers that were all formatted again know neither this process nor its topics. Nobody has deleted these, so they become strays.
+        let epoch_in = |image| self.incarnation.registration(image).map(|known| known.broker_epoch);
+        if epoch_in(&before.image).is_none_or(|epoch| epoch_in(&committed.image) == Some(epoch)) {
+            self.delete_logs(&logs);
+        }
         self.rename_strays(committed);
         self.apply_broker_settings(committed);
         self.apply_local_topics(committed);
@@ -252,7 +257,8 @@ impl Publisher {
         if delta.features_changed {
             self.transactions.apply_settings(&self.config.load(), &committed.image);
         }
-        self.delete_topics(delta);
+        let logs = self.remove_topics(delta);
+        self.delete_logs(&logs);
         for (changed, may_be_new) in [(&delta.changed_partitions, true), (&delta.tiers_changed, false)] {
             for (topic_id, numbers) in changed {
                 if let Some(topic) = committed.image.topics.by_id(*topic_id) {
@@ -316,7 +322,8 @@ impl Publisher {
         self.apply_partitions(committed, topic, &numbers, false);
     }
 
-    fn delete_topics(&mut self, delta: &Delta) {
+    /// Stops serving the deleted topics, and returns their logs.
+    fn remove_topics(&mut self, delta: &Delta) -> Vec<Arc<Log>> {
         let mut deleted = Vec::new();
         for topic in delta.deleted_topics.values() {
             topic.partitions().for_each(|(number, _)| deleted.extend(self.remove_replica(topic, number)));
@@ -328,7 +335,7 @@ impl Publisher {
             self.groups.topics_deleted(&names);
             self.share_states.topics_deleted(delta.deleted_topics.keys().copied().collect());
         }
-        self.delete_logs(&deleted);
+        deleted
     }
 
     /// Ends the role of a replica that this broker no longer has, and deletes its copies. Returns the log to delete.
