@@ -6,7 +6,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 const COMMANDS: [(&[&str], &str); 9] = [
     (&["start", "run", "serve", "broker", "up", "kafka"], "yeoul server"),
     (&["shutdown", "down", "kill"], "yeoul stop"),
-    (&["ping", "health", "info", "brokers"], "yeoul status"),
+    (&["ping", "info", "brokers"], "yeoul status"),
     (&["producer", "send", "publish", "write", "pub"], "yeoul produce"),
     (&["consumer", "read", "receive", "subscribe", "tail", "sub"], "yeoul consume"),
     (&["create", "create-topic"], "yeoul topics --create --topic NAME"),

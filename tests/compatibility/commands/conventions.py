@@ -20,7 +20,7 @@ PAGE = REPOSITORY / "docs" / "commands.md"
 SECONDS_MAX = 60
 # Commands without a counterpart in Kafka.
 OWN = ["server", "demo", "stop", "local-cluster", "security", "rebalance", "migrate", "wait", "status", "lag", "cache", "plan", "sql", "lake",
-       "scrub", "erase", "install-tools", "completion"]
+       "health", "scrub", "erase", "install-tools", "completion"]
 ESCAPE = b"\x1b"
 # Commands that accept the flags for a cluster but do not connect. The settings file of the last one is primarily that of a controller.
 OFFLINE = {("features", "version-mapping"), ("features", "feature-dependencies"), ("metadata-quorum", "add-controller")}

@@ -46,7 +46,8 @@ pub(crate) fn refuse_split(disk: &dyn Disk, dir: &Path, configured: &[i32]) -> R
     let Ok(Some(QuorumState { version: StateVersion::Voters(stored), .. })) = quorum_state::load(disk, &path) else {
         return Ok(());
     };
-    if stored.is_empty() || keeps_enough(&stored, configured) {
+    // A blank node neither votes nor leads.
+    if stored.is_empty() || keeps_enough(&stored, configured) || is_blank(disk, dir)? {
         return Ok(());
     }
     Err(QuorumError::Voters(format!(
