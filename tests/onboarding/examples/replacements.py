@@ -150,6 +150,7 @@ GIVEN = [
 
 # (pattern, a part of the error, reason) of examples that fail on a broker of this suite
 REJECTED = [
+    (r"^yeoul health$", "no node runs in this container", "the suite `packaging` runs it in the image"),
     (r"^yeoul reassign-partitions .*--(execute|verify)", "roker", "there is no second broker"),
     (r"^yeoul rebalance .*--(drain|remove)", "there is no broker 4", "there is no second broker"),
     (r"^yeoul storage restore --from s3", "has no backup", "no cluster was lost; the suite `tiering` restores one"),
