@@ -4,6 +4,9 @@ use std::io::{self, IsTerminal, Read, Write};
 use std::thread;
 
 use bytes::Bytes;
+use futures::executor::block_on;
+use rustix::event::{PollFd, PollFlags, poll};
+use rustix::io::retry_on_intr;
 use tokio::sync::mpsc;
 
 use super::lines::LineSplitter;
@@ -32,19 +35,20 @@ fn read(lines: &mpsc::Sender<io::Result<Vec<Bytes>>>, is_interactive: bool) {
         if is_interactive {
             prompt();
         }
+        // A closed channel waits for its permits, so a signal drops no line that was read. `read` reports an unusable input.
+        let _ = retry_on_intr(|| poll(&mut [PollFd::new(&input, PollFlags::IN)], None));
+        let Ok(permit) = block_on(lines.reserve()) else { return };
         let found = match input.read(&mut chunk) {
-            Ok(0) => break,
+            Ok(0) => return permit.send(Ok(splitter.finish().into_iter().collect())),
             Ok(count) => Ok(splitter.push(&chunk[..count])),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => Err(error),
         };
         let is_over = found.is_err();
-        if lines.blocking_send(found).is_err() || is_over {
+        permit.send(found);
+        if is_over {
             return;
         }
-    }
-    if let Some(last) = splitter.finish() {
-        let _ = lines.blocking_send(Ok(vec![last]));
     }
 }
 
