@@ -22,7 +22,7 @@ use crate::{Address, QuorumNetwork, QuorumSettings};
 /// The limit for remembered nodes. Messages can announce any number of addresses.
 const PEERS_MAX: usize = 64;
 /// A connection ends after so many responses with an error. An outdated DNS answer can have led it to another node.
-const REFUSALS_MAX: u32 = 5;
+const ERRORS_PER_CONNECTION_MAX: u32 = 5;
 
 /// The reason why a request has no usable response.
 #[derive(Debug, Error)]
@@ -40,7 +40,7 @@ struct Peer {
     idle: Option<Connection>,
     /// The failure that this node has logged. A request is repeated every few milliseconds, but its warning is not.
     warning: Option<String>,
-    /// The responses with an error since [`REFUSALS_MAX`] last ended a connection.
+    /// The responses with an error since [`ERRORS_PER_CONNECTION_MAX`] last ended a connection.
     refusals: u32,
 }
 
@@ -101,7 +101,7 @@ impl Peer {
     fn finish(&mut self, address: &Address, exchanged: Exchanged) -> Option<Reply> {
         let (reply, connection) = exchanged.inspect_err(|error| self.warn(address, error)).ok()?;
         let refusals = self.refusals + u32::from(reply.response.error != ErrorCode::None);
-        *self = if refusals < REFUSALS_MAX {
+        *self = if refusals < ERRORS_PER_CONNECTION_MAX {
             Peer { idle: Some(connection), warning: None, refusals }
         } else {
             Peer::default()
