@@ -1,78 +1,69 @@
-"""Benchmarks of Yeoul against Apache Kafka: bench/run [ROW ...]; see README.md."""
+"""Benchmarks of Yeoul against Apache Kafka: bench/run [publish] [ROW ...]; see README.md."""
 
+import contextlib
 import json
 import os
 import platform
 import resource
 import signal
-import statistics
 import sys
 import tempfile
 import time
+import traceback
 from pathlib import Path
+from unittest import mock
 
-from bench import disk, figures, measure, rows
+from bench import disk, figures, measure, page, rows
+from bench.figures import BEFORE, KAFKA, MEMORY, MINIMAL, YEOUL
 from tests.harness.broker import Broker
 from tests.harness.clusters import COMBINED, Cluster
+from tests.harness.slow_disk import slow_disk
 
 DIRECTORY = os.environ.get("BENCH_DIR", tempfile.gettempdir())
-VARIANTS = {
-    "apache-kafka": ("apache-kafka", {}),
-    "yeoul": ("yeoul", {}),
-    figures.MEMORY: ("yeoul", {"yeoul.acks.flush": "false"}),
-}
+VARIANTS = [KAFKA, BEFORE, YEOUL, MEMORY, MINIMAL]
 
 
 def variants_of(row):
     """Returns the variants for a row; the environment variable VARIANTS selects some of them."""
     wanted = os.environ.get("VARIANTS", ",".join(VARIANTS)).split(",")
-    is_possible = {"apache-kafka": rows.ROWS[row].with_kafka, "yeoul": True, figures.MEMORY: rows.ROWS[row].from_memory}
+    is_possible = {KAFKA: row.with_kafka, BEFORE: os.environ.get("BEFORE"), YEOUL: True, MEMORY: row.from_memory, MINIMAL: row.minimal}
     return [name for name in VARIANTS if name in wanted and is_possible[name]]
 
 
 def run_variant(row, variant, scale):
     """Runs one row on one broker or cluster, in temporary directories, and returns the results."""
-    kind, properties = VARIANTS[variant]
-    with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=DIRECTORY) as home:
-        brokers = []
+    kind, properties = KAFKA if variant == KAFKA else YEOUL, {"yeoul.acks.flush": "false"} if variant == MEMORY else {}
+    os.sync()  # The disk must not be busy with the files of the previous run.
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(slow_disk(row.slow_disk)) if row.slow_disk else DIRECTORY
+        home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=directory)))
+        if variant == BEFORE:
+            stack.enter_context(mock.patch.dict(os.environ, YEOUL=os.environ["BEFORE"]))
 
         def make(roles=(COMBINED,) * 3):
-            place = Path(home) / str(len(brokers))
-            if rows.ROWS[row].is_cluster:
-                brokers.append(Cluster(place, roles, [kind] * len(roles), properties=properties, jvm=measure.JVM))
+            place = Path(tempfile.mkdtemp(dir=home))
+            if row.is_cluster:
+                broker = Cluster(place, roles, [kind] * len(roles), properties=properties, jvm=measure.JVM)
             else:
-                brokers.append(Broker(place, kind, properties, measure.JVM))
-            return brokers[-1]
+                broker = Broker(place, kind, properties, measure.JVM)
+            stack.callback(broker.kill)
+            return broker
 
-        try:
-            return rows.ROWS[row].run(make, scale)
-        finally:
-            for broker in brokers:
-                broker.kill()
+        return row.minimal(home, scale) if variant == MINIMAL else row.run(make, scale)
 
 
-def run_row(row, rounds, scale):
-    """Returns {variant: [results of each round]}. Every second round runs in the opposite order."""
-    found = {variant: [] for variant in variants_of(row)}
-    for count in range(rounds):
-        order = list(found) if count % 2 == 0 else list(reversed(found))
-        for variant in order:
+def run_row(name, rounds, scale):
+    """Takes {variant: number of rounds}, and returns {variant: [results of each round]}. Every second round runs in the opposite order."""
+    found = {variant: [] for variant in variants_of(rows.ROWS[name]) if rounds.get(variant)}
+    for count in range(max(rounds.values())):
+        order = [variant for variant in found if count < rounds[variant]]
+        for variant in order if count % 2 == 0 else reversed(order):
             begin = time.monotonic()
-            result = run_variant(row, variant, scale)
+            result = run_variant(rows.ROWS[name], variant, scale)
             found[variant].append(result)
             said = ", ".join(f"{key} {figures.shown(value)}" for key, value in result.items())
-            print(f"{row} · {variant} · {time.monotonic() - begin:.0f} s: {said}", file=sys.stderr, flush=True)
+            print(f"{name} · {variant} · {time.monotonic() - begin:.0f} s: {said}", file=sys.stderr, flush=True)
     return found
-
-
-def medians_of(results):
-    """Returns {variant: {key: median of the rounds}}."""
-    medians = {variant: {} for variant in VARIANTS}
-    for found in results.values():
-        for variant, rounds in found.items():
-            for key in rounds[0] if rounds else ():
-                medians[variant][key] = statistics.median(result[key] for result in rounds)
-    return medians
 
 
 def machine():
@@ -81,7 +72,7 @@ def machine():
     memory = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 1e9
     return {
         "cpus": os.cpu_count(), "model": model[0].split(":", 1)[1].strip() if model else platform.machine(),
-        "memory_gb": round(memory, 1), "kernel": platform.release(), "load_before": os.getloadavg()[0]}
+        "memory_gb": round(memory, 1), "kernel": platform.release()}
 
 
 def require_space(names, scale):
@@ -91,51 +82,65 @@ def require_space(names, scale):
 
 
 def disk_speed(scale):
-    """Measures the disk for a few seconds."""
+    """Measures the disk for two seconds."""
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-", dir=DIRECTORY) as directory:
-        return disk.speed(directory, max(0.1, 3 * min(1, scale)))
+        return disk.speed(directory, max(0.1, min(1, scale)))
 
 
-def main(names):
-    scale, rounds = float(os.environ.get("SCALE", "1")), int(os.environ.get("ROUNDS", "1"))
-    unknown = set(names) - set(rows.ROWS)
-    if unknown:
-        sys.exit(f"unknown rows: {', '.join(unknown)}. Available rows: {', '.join(rows.ROWS)}")
-    names = names or list(rows.ROWS)
-    device = disk.disk_of(DIRECTORY)
+def measured_row(name, rounds, scale):
+    """Returns the results of a row with the conditions of its measurement."""
+    conditions = {"date": time.strftime("%Y-%m-%d %H:%M"), "scale": scale, "machine": machine()}
+    conditions["disk"] = {"file_system": disk.disk_of(DIRECTORY).file_system, **disk_speed(scale)}
+    begin, others = time.monotonic(), measure.other_cpu_seconds()
+    results = run_row(name, rounds, scale)
+    seconds = time.monotonic() - begin
+    return {**conditions, "seconds": seconds, "others_cpus": (measure.other_cpu_seconds() - others) / seconds, "results": results}
+
+
+def selected(names, available):
+    """Returns the rows to run. Exits if a named row is unknown or impossible."""
+    if unknown := set(names) - set(available):
+        sys.exit(f"unknown rows: {', '.join(unknown)}. Available rows: {', '.join(available)}")
+    refused = [name for name in names or available if rows.ROWS[name].needs_root and os.geteuid() != 0]
+    if refused:
+        print(f"These rows need root and do not run: {', '.join(refused)}", file=sys.stderr)
+    if refused and names:
+        sys.exit(1)
+    return [name for name in names or available if name not in refused]
+
+
+def run(names, is_published):
+    """Measures the rows, and saves the results after each. Returns the names of the rows that failed."""
+    scale, rounds = float(os.environ.get("SCALE", "1")), dict.fromkeys(VARIANTS, int(os.environ.get("ROUNDS", "1")))
     require_space(names, scale)
+    folder, report = page.folder_for(scale) if is_published else None, {}
+    for name in names:
+        plan = page.PLANS[name] if is_published else page.Plan(rounds)
+        try:
+            report[name] = measured_row(name, plan.rounds, scale * plan.scale)
+        except Exception:
+            traceback.print_exc()
+            continue
+        if is_published:
+            page.publish(folder, {name: report[name]})
+        if "JSON" in os.environ:
+            Path(os.environ["JSON"]).write_text(json.dumps(report, indent=1) + "\n")
+    if report:
+        samples = figures.samples_of(row["results"] for row in report.values())
+        print("", page.conditions(report.values()), figures.table(samples), figures.tools_table(figures.medians_of(samples)), sep="\n\n")
+    return [name for name in names if name not in report]
+
+
+def main(words):
     # Also a run that `timeout` ends stops its brokers and deletes its data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    report = {"date": time.strftime("%Y-%m-%d %H:%M"), "scale": scale, "rounds": rounds, "machine": machine()}
-    report["disk"] = {"name": device.name, "file_system": device.file_system, "speed": [disk_speed(scale)]}
-    begin, others = time.monotonic(), measure.other_cpu_seconds()
-    report["rows"] = {row: run_row(row, rounds, scale) for row in names}
-    report["machine"]["others_cpus"] = (measure.other_cpu_seconds() - others) / (time.monotonic() - begin)
-    report["disk"]["speed"].append(disk_speed(scale))
-    report["medians"] = medians_of(report["rows"])
-    print(words(report))
-    if "JSON" in os.environ:
-        Path(os.environ["JSON"]).write_text(json.dumps(report, indent=1) + "\n")
-
-
-def words(report):
-    """Formats the report as Markdown."""
-    on = report["machine"]
-    head = (
-        f"{report['date']}, {on['cpus']} × {on['model']}, {on['memory_gb']} GB, Linux {on['kernel']}; scale {report['scale']}, "
-        f"rounds {report['rounds']}; the kernel and other programs used {on['others_cpus']:.2f} CPUs")
-    tables = [figures.table(report["medians"]), figures.tools_table(report["medians"])]
-    return "\n\n".join(["\n" + head, disk_words(report["disk"]), *filter(None, tables)])
-
-
-def disk_words(measured):
-    """Names the disk, with its speed before and after the benchmarks."""
-    small, flushed = (
-        " and ".join(f"{speed[key]:,.0f}" for speed in measured["speed"]) for key in ("small_writes_s", "flushed_mb_s"))
-    return (
-        f"Disk: {measured['name']} with {measured['file_system']}; before and after the benchmarks {flushed} MB/s for five writers that "
-        f"flush each MiB, {small} synchronous writes of 4 KiB per second")
+    if (before := os.environ.get("BEFORE")) and not os.access(before, os.X_OK):
+        sys.exit(f"BEFORE={before} is not a program. Set it to the path of another build of yeoul.")
+    is_published = words[:1] == ["publish"]
+    names = selected(words[1:], page.PLANS) if is_published else selected(words, rows.ROWS)
+    if failed := run(names, is_published):
+        sys.exit(f"Some rows failed. Repeat them with: bench/run {'publish ' if is_published else ''}{' '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -1,13 +1,20 @@
 """The result table: titles, units and targets."""
 
+import statistics
 from dataclasses import dataclass
 
 from tests.harness.broker import KAFKA_VERSION
 
+KAFKA, YEOUL, MEMORY, BEFORE, MINIMAL = "apache-kafka", "yeoul", "yeoul from memory", "before", "minimal"
+# The columns of a table.
+NAMES = {KAFKA: f"Apache Kafka {KAFKA_VERSION}", BEFORE: "Yeoul before", YEOUL: "Yeoul", MINIMAL: "minimal server"}
+BASES = {KAFKA: "Kafka", BEFORE: "before", MINIMAL: "minimal"}
+YES_OR_NO = "yes or no"
+
 
 @dataclass(frozen=True)
 class Figure:
-    """`reach` is the target for the ratio Yeoul / Kafka, or for Yeoul's value if `absolute`; None without a target."""
+    """`reach` is the target for the ratio of Yeoul to the variant `base`, or for Yeoul's value if `absolute`; None without a target."""
 
     key: str
     title: str
@@ -15,12 +22,26 @@ class Figure:
     more: bool = False
     reach: float | None = None
     absolute: bool = False
-    variant: str = "yeoul"
+    variant: str = YEOUL
+    base: str = KAFKA
 
-
-MEMORY = "yeoul from memory"
 
 FIGURES = [
+    Figure("serial_p50_ms", "one node, one record at a time: until the acknowledgement, p50", "ms", reach=1.5, base=MINIMAL),
+    Figure("serial_p99_ms", "… p99", "ms"),
+    Figure("serial_cpu_us", "… broker CPU per record", "µs", reach=2, base=MINIMAL),
+    Figure("cluster-serial_p50_ms", "three nodes, one record at a time: until the acknowledgement, p50", "ms"),
+    Figure("cluster-serial_p99_ms", "… p99", "ms"),
+    Figure("cluster-serial_cpu_us", "… CPU of all brokers per record", "µs"),
+    Figure("trickle_cpu_us", "2,000 records/s with a consumer, 12 partitions: broker CPU per record", "µs"),
+    Figure("trickle_p50_ms", "… end to end, p50", "ms"),
+    Figure("trickle-1000_cpu_us", "2,000 records/s, 1,000 partitions in each fetch: broker CPU per record", "µs"),
+    Figure("trickle-1000_p50_ms", "… end to end, p50", "ms"),
+    Figure("trickle-session_cpu_us", "2,000 records/s, 1,000 partitions in a fetch session: broker CPU per record", "µs"),
+    Figure("smallest_survived", "one core and 256 MB: the broker survives", YES_OR_NO, True),
+    Figure("smallest_produce_mb_s", "… produce 1 GB", "MB/s", True),
+    Figure("smallest_consume_mb_s", "… catch-up read of the same", "MB/s", True),
+    Figure("smallest_peak_mb", "… peak of the resident memory", "MB"),
     Figure("produce_mb_s", "produce, 1 KiB, 16 partitions, acks=all, idempotent, 2 GB: flushed", "MB/s", True, 1.2),
     Figure("produce_cpu_s_gb", "… broker CPU", "s/GB", reach=1 / 3),
     Figure("produce_machine_cpu_s_gb", "… CPU of the machine without the client, including write-back", "s/GB"),
@@ -37,6 +58,8 @@ FIGURES = [
     Figure("produce-long_cpu_s_gb", "… broker CPU", "s/GB", reach=1 / 3),
     Figure("produce-long_written", "… bytes written to the disk for each byte", "", reach=1.15, absolute=True),
     Figure("produce-long_mb_s", "… acknowledged from memory", "MB/s", True, 1.5, variant=MEMORY),
+    Figure("produce-slow_mb_s", "produce 0.8 GB to a disk with at most 100 MB/s: flushed", "MB/s", True),
+    Figure("produce-slow_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
     Figure("produce-prepared_mb_s", "produce 12 GB in prepared batches: flushed", "MB/s", True),
     Figure("produce-prepared_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
     Figure("produce-prepared_cpu_s_gb", "… broker CPU", "s/GB"),
@@ -71,7 +94,8 @@ FIGURES += [
     Figure("restart_clean_s", "restart with 3 GB, clean", "s", reach=0.15, absolute=True),
     Figure("restart_killed_s", "restart with 3 GB, after kill -9", "s", reach=1, absolute=True),
     Figure("idle_mb", "resident memory, idle", "MB", reach=24, absolute=True),
-    Figure("partition_kb", "… per partition (of 2,000)", "kB", reach=10, absolute=True),
+    Figure("idle_allocated_mb", "… without the pages of the program's files", "MB"),
+    Figure("partition_kb", "resident memory per partition (of 2,000)", "kB", reach=10, absolute=True),
     Figure("connection_kb", "… per idle connection (of 2,000)", "kB", reach=12, absolute=True),
     Figure("create_s", "create 2,000 partitions, until all are available", "s", reach=1 / 3),
     Figure("create_answered_s", "… until the response", "s"),
@@ -108,13 +132,14 @@ for shape, shape_title in {
     FIGURES += [
         Figure(f"share_{shape}_per_s", shape_title, "records/s", True, 1),
         Figure(f"share_{shape}_cpu_us", "… broker CPU per record", "µs")]
-for role, role_title in {"broker": "a leader", "controller": "a leader that is the active controller"}.items():
-    FIGURES += [
-        Figure(f"kill_{role}_s", f"three nodes: kill -9 of {role_title}, until all partitions acknowledge", "s", reach=1, absolute=True),
-        Figure(f"kill_{role}_max_s", "… maximum", "s"),
-        Figure(f"pause_{role}_s", f"three nodes: SIGSTOP of {role_title}, until all partitions acknowledge", "s", reach=1),
-        Figure(f"pause_{role}_max_s", "… maximum", "s")]
+for fault, fault_title, seconds in [("kill", "kill -9", 1), ("pause", "SIGSTOP", 3), ("cut", "cut links", 3)]:
+    for role, role_title in {"broker": "a leader", "controller": "a leader that is the active controller"}.items():
+        FIGURES += [
+            Figure(f"{fault}_{role}_s", f"three nodes: {fault_title} of {role_title}, until all partitions acknowledge", "s", reach=seconds, absolute=True),
+            Figure(f"{fault}_{role}_max_s", "… maximum", "s")]
 FIGURES += [
+    Figure("cluster-memory_mb", "three nodes: resident memory of the largest node, a minute after 3 GB", "MB", reach=200, absolute=True),
+    Figure("cluster-memory_peak_mb", "… its peak", "MB"),
     Figure("many_create_s", "three nodes: create 10,000 partitions with 3 replicas, until all acknowledge", "s", reach=1 / 5),
     Figure("many_created_mb", "… memory of the largest node after that", "MB", reach=100, absolute=True),
     Figure("many_write_s", "… write a record to each partition, each second: median", "s"),
@@ -136,7 +161,7 @@ FIGURES += [
     Figure("rolling_failed", "three nodes: rolling restart, failed writes", "", reach=0, absolute=True),
     Figure("rolling_gap_ms", "… longest time between two acknowledgements of a partition", "ms"),
     Figure("rolling_s", "… duration", "s"),
-    Figure("cluster-produce_mb_s", "three nodes: produce, 1 KiB, 12 partitions, 3 replicas, acks=all: flushed", "MB/s", True, 1.2),
+    Figure("cluster-produce_mb_s", "three nodes: produce 12 GB, 1 KiB, 12 partitions, 3 replicas, acks=all: flushed", "MB/s", True, 1.2),
     Figure("cluster-produce_synced_mb_s", "… until all of it is on the disk", "MB/s", True),
     Figure("cluster-produce_cpu_s_gb", "… CPU of all brokers", "s/GB", reach=0.5),
     Figure("cluster-produce_written", "… bytes written to the disk for each byte", ""),
@@ -182,39 +207,69 @@ def shown(value):
     """Formats a value with three significant digits."""
     if value is None:
         return "–"
-    digits = 0 if value == 0 or abs(value) >= 100 else 1 if abs(value) >= 10 else 2 if abs(value) >= 1 else 3
+    digits = 0 if value == int(value) or abs(value) >= 100 else 1 if abs(value) >= 10 else 2 if abs(value) >= 1 else 3
     return f"{value:,.{digits}f}"
 
 
-def reached(figure, yeoul, ratio):
-    """Returns whether the target is reached: `yes`, `no`, or an empty string without a target or a value."""
-    measured = yeoul if figure.absolute else ratio
-    if figure.reach is None or measured is None:
+def samples_of(rows):
+    """Turns the {variant: [results of each round]} of several rows into {variant: {key: [value of each round]}}."""
+    samples = {variant: {} for variant in (*NAMES, MEMORY)}
+    for variant, rounds in (pair for row in rows for pair in row.items()):
+        for key, value in (pair for results in rounds for pair in results.items()):
+            samples[variant].setdefault(key, []).append(value)
+    return samples
+
+
+def medians_of(samples):
+    """Returns {variant: {key: median of the rounds}}."""
+    return {variant: {key: statistics.median(values) for key, values in found.items()} for variant, found in samples.items()}
+
+
+def columns_of(figure, samples):
+    """Returns {column: [value of each round]} for the variants that have this figure."""
+    variants = {name: name for name in NAMES} if figure.variant == YEOUL else {KAFKA: KAFKA, YEOUL: figure.variant}
+    columns = {column: samples[variant][figure.key] for column, variant in variants.items() if figure.key in samples[variant]}
+    return columns if figure.variant == YEOUL or YEOUL in columns else {}
+
+
+def ratio(columns, base):
+    """Returns Yeoul's median divided by that of another column, or None."""
+    divisor = statistics.median(columns.get(base, [0]))
+    return statistics.median(columns[YEOUL]) / divisor if divisor and YEOUL in columns else None
+
+
+def target(figure, columns):
+    """Formats the target, and says if Yeoul misses it."""
+    if figure.reach is None or YEOUL not in columns:
         return ""
-    good = measured >= figure.reach if figure.more else measured <= figure.reach
-    return "yes" if good else "**no**"
+    measured = statistics.median(columns[YEOUL]) if figure.absolute else ratio(columns, figure.base)
+    is_missed = measured is not None and (measured < figure.reach if figure.more else measured > figure.reach)
+    unit = f" {figure.unit}".rstrip() if figure.absolute else f"× {BASES[figure.base]}"
+    return f"{'≥' if figure.more else '≤'} {round(figure.reach, 2):g}{unit}{': **missed**' if is_missed else ''}"
 
 
-def target(figure):
-    """Formats the target."""
-    if figure.reach is None:
-        return ""
-    sign = "≥" if figure.more else "≤"
-    return f"{sign} {shown(figure.reach)} {figure.unit}".rstrip() if figure.absolute else f"{sign} {shown(figure.reach)}×"
+def cell(figure, values):
+    """Formats the median, and the range of several rounds."""
+    if not values:
+        return "–"
+    if figure.unit == YES_OR_NO:
+        return "yes" if all(values) else "**no**"
+    low, high = shown(min(values)), shown(max(values))
+    return shown(statistics.median(values)) + (f" ({low} to {high})" if low != high else "")
 
 
-def table(medians):
-    """Formats {variant: {key: value}} as a Markdown table."""
-    lines = [f"| figure | unit | Apache Kafka {KAFKA_VERSION} | Yeoul | Yeoul / Kafka | target | reached |", "|---|---|--:|--:|--:|--:|---|"]
-    for figure in FIGURES:
-        kafka, yeoul = medians.get("apache-kafka", {}).get(figure.key), medians.get(figure.variant, {}).get(figure.key)
-        if yeoul is None and (kafka is None or figure.variant == MEMORY):
-            continue
-        ratio = yeoul / kafka if yeoul is not None and kafka else None
-        times = "" if ratio is None else f"{shown(ratio)}×"
-        cells = [figure.title, figure.unit, shown(kafka), shown(yeoul), times, target(figure), reached(figure, yeoul, ratio)]
-        lines.append(f"| {' | '.join(cells)} |")
-    return "\n".join(lines)
+def table(samples, selected=FIGURES):
+    """Formats the result of samples_of() as a Markdown table, with a column for each measured variant."""
+    found = [(figure, columns) for figure in selected if (columns := columns_of(figure, samples))]
+    names = [name for name in NAMES if any(name in columns for _, columns in found)]
+    bases = [name for name in names if name != YEOUL]
+    lines = [["figure", "unit", *map(NAMES.get, names), *(f"Yeoul / {BASES[base]}" for base in bases), "target"]]
+    lines.append(["---", "---", *["--:"] * (len(names) + len(bases)), "---"])
+    for figure, columns in found:
+        ratios = [None if figure.unit == YES_OR_NO else ratio(columns, base) for base in bases]
+        times = ["" if value is None else f"{shown(value)}×" for value in ratios]
+        lines.append([figure.title, figure.unit, *(cell(figure, columns.get(name)) for name in names), *times, target(figure, columns)])
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
 
 
 def tools_table(medians):

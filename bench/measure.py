@@ -17,8 +17,8 @@ DRIVER = os.environ.get("BENCH_DRIVER", "bench-driver")
 
 def process_cpu_seconds(pid):
     """Returns the user and system time of all threads of a process, including ended ones."""
-    fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    # This is the clock of clock_getcpuclockid(3), which counts nanoseconds. /proc has only steps of 10 ms.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def broker_cpu_seconds(broker):
@@ -49,6 +49,11 @@ def resident_bytes(pid):
 def peak_resident_bytes(pid):
     """Returns the highest resident memory since the start of a process."""
     return int(Path(f"/proc/{pid}/status").read_text().split("VmHWM:")[1].split()[0]) * 1024
+
+
+def allocated_bytes(pid):
+    """Returns the resident memory of a process without mapped files."""
+    return int(Path(f"/proc/{pid}/status").read_text().split("RssAnon:")[1].split()[0]) * 1024
 
 
 def seconds_of(action, *arguments):
@@ -84,7 +89,7 @@ def drive(command, bootstrap, **options):
     process.returncode = os.waitstatus_to_exitcode(status)
     if process.returncode != 0:
         raise RuntimeError(f"bench-driver {command} failed with exit code {process.returncode}")
-    return {**json.loads(said), "driver_cpu_seconds": usage.ru_utime + usage.ru_stime}
+    return {**json.loads(said.splitlines()[-1]), "driver_cpu_seconds": usage.ru_utime + usage.ru_stime}
 
 
 def begin(command, bootstrap, **options):

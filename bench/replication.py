@@ -1,5 +1,7 @@
 """The benchmarks of a cluster of three combined nodes. Each function takes a factory for clusters and a scale."""
 
+import contextlib
+import ctypes
 import json
 import random
 import re
@@ -15,6 +17,7 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import java, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import SECONDS_MAX, Node
+from tests.replication.faults.network import CLONE_NEWNET, Network
 
 PARTITIONS = 12
 # Each node leads a third of the partitions, and its partitions fail over to both other nodes.
@@ -31,13 +34,14 @@ def create(cluster, topic):
     write_to_all(cluster, topic)
 
 
-def write_to_all(cluster, topic):
+def write_to_all(cluster, topic, without=None):
     """Offers a record for each partition to all running brokers, until a leader acknowledges it."""
     pending = set(range(PARTITIONS))
 
     def is_done():
         for node in cluster.running_brokers():
-            pending.difference_update(acknowledged(node, topic, pending))
+            if node is not without:
+                pending.difference_update(acknowledged(node, topic, pending))
         return not pending
     wait_until(is_done, SECONDS_MAX, f"all partitions of {topic} acknowledge a record", pause=0.01)
 
@@ -52,16 +56,33 @@ def acknowledged(node, topic, partitions):
 
 def failover(fault, make, scale):
     """The time from a fault of a leader until all partitions have acknowledged a new record."""
-    results = {}
-    with make() as cluster:
+    results, cluster = {}, make()
+    with contextlib.ExitStack() as stack:
+        apply, heal = link_fault(cluster, stack) if fault == "cut" else (FAULTS[fault], lambda: None)
+        stack.enter_context(cluster)
         for role in ("broker", "controller"):
-            times = [failover_seconds(cluster, fault, role, f"{role}-{count}") for count in range(whole(5 * scale))]
+            times = []
+            for count in range(whole(5 * scale)):
+                times.append(failover_seconds(cluster, apply, role, f"{role}-{count}"))
+                heal()
             results |= {f"{fault}_{role}_s": statistics.median(times), f"{fault}_{role}_max_s": max(times)}
     return results
 
 
-def failover_seconds(cluster, fault, role, topic):
-    """Applies the fault to the active controller or to another node, after the cluster has recovered from the previous fault."""
+def link_fault(cluster, stack):
+    """Gives each node its own network until the stack ends. Returns a function that cuts the links of a node, and a function that heals them."""
+    original = stack.enter_context(open("/proc/self/ns/net"))
+    stack.callback(ctypes.CDLL(None).setns, original.fileno(), CLONE_NEWNET)
+    network = Network(cluster.nodes, stack)
+
+    def isolate(node):
+        for other in set(cluster.nodes) - {node}:
+            network.cut(node, other)
+    return isolate, network.heal
+
+
+def failover_seconds(cluster, apply, role, topic):
+    """Applies a fault to the active controller or to another node, after the cluster has recovered from the previous fault."""
     recover(cluster)
     create(cluster, topic)
     # The result depends on the time since the last heartbeat, so that time must be random.
@@ -69,8 +90,8 @@ def failover_seconds(cluster, fault, role, topic):
     active = cluster.active_controller()
     node = active if role == "controller" else random.choice([node for node in cluster.nodes if node is not active])
     begin = time.monotonic()
-    FAULTS[fault](node)
-    write_to_all(cluster, topic)
+    apply(node)
+    write_to_all(cluster, topic, without=node)
     return time.monotonic() - begin
 
 
@@ -138,6 +159,20 @@ def produce(make, scale):
         result = measure.driven_with_use(cluster, "produce", topic="load", records=LOAD.records(scale), **LOAD.options())
         counts = {f"cluster-produce_{name}": count for name, count in alarms(cluster, before).items()}
     return rates_with_disk("cluster-produce", result) | counts
+
+
+def memory(make, scale):
+    """The resident memory of the largest node, a minute after a consumer has read 3 GB."""
+    load = Load(gigabytes=3, partitions=PARTITIONS)
+    with make() as cluster:
+        create(cluster, "load")
+        measure.drive("produce", cluster.bootstrap, topic="load", records=load.records(scale), **load.options())
+        # `create` has written a record to each partition.
+        measure.drive("consume", cluster.bootstrap, topic="load", records=load.records(scale) + PARTITIONS, partitions=PARTITIONS)
+        time.sleep(60 * scale)
+        return {
+            "cluster-memory_mb": max(measure.resident_bytes(node.pid()) for node in cluster.nodes) / 1e6,
+            "cluster-memory_peak_mb": max(measure.peak_resident_bytes(node.pid()) for node in cluster.nodes) / 1e6}
 
 
 def alarms(cluster, before):

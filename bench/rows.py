@@ -10,7 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from bench import groups, large_cluster, many_partitions, measure, reassignment, replication, share, throughput, tls, tools, transactions
+from bench import groups, large_cluster, many_partitions, measure, one_record, reassignment, replication
+from bench import share, smallest, throughput, tls, tools, transactions
 from bench.throughput import GB, whole
 from tests.harness.checks import wait_until
 
@@ -100,8 +101,15 @@ def stop_after_write_back(broker):
     broker.stop()
 
 
+def idle_memory(make, scale):
+    """Resident memory after the start on an empty directory."""
+    with make() as broker:
+        time.sleep(10 * scale)
+        return {"idle_mb": measure.resident_bytes(broker.pid()) / 1e6, "idle_allocated_mb": measure.allocated_bytes(broker.pid()) / 1e6}
+
+
 def memory(make, scale):
-    """Resident memory when idle, with idle connections, and with many partitions."""
+    """Resident memory for idle connections, and for many partitions."""
     connections, partitions = whole(2000 * scale), whole(2000 * scale)
     with make() as broker:
         settle = max(1, 10 * scale)
@@ -115,7 +123,6 @@ def memory(make, scale):
         after = measure.settled_resident_bytes(broker.pid(), settle)
         broker.stop()
     return {
-        "idle_mb": idle / 1e6,
         "connection_kb": (connected - idle) / connections / 1e3,
         "partition_kb": (after - before) / partitions / 1e3,
         "create_answered_s": created["answered_seconds"],
@@ -250,7 +257,8 @@ def cleaned_offset(broker, topic):
 @dataclass(frozen=True)
 class Row:
     """A benchmark, and the disk space that it needs: `gigabytes` at scale 1, and `reserved_gb` at any scale, because each partition
-    reserves some space for its next records. `from_memory` rows also run with acknowledgements before the flush, like Apache Kafka."""
+    reserves some space for its next records. `from_memory` rows also run with acknowledgements before the flush, like Apache Kafka.
+    `minimal` takes a directory and a scale, and measures the minimal server. `slow_disk` is a profile of tests/harness/slow_disk.py."""
 
     run: Callable
     gigabytes: float = 1
@@ -258,6 +266,9 @@ class Row:
     from_memory: bool = False
     is_cluster: bool = False
     with_kafka: bool = True
+    minimal: Callable | None = None
+    slow_disk: str | None = None
+    needs_root: bool = False
 
     def needed_gb(self, scale):
         return self.gigabytes * scale + self.reserved_gb
@@ -271,16 +282,23 @@ def load(name, gigabytes, reserved_gb=1, from_memory=False):
 ROWS = {
     "produce": Row(throughput.produce, 5, from_memory=True),
     "produce-long": load("produce-long", 15, from_memory=True),
+    "produce-slow": Row(functools.partial(throughput.only_produce, "produce-slow"), 3, slow_disk="100MB", needs_root=True),
     "produce-prepared": load("produce-prepared", 15, from_memory=True),
     "produce-small": load("produce-small", 3),
     "produce-lz4": load("produce-lz4", 4),
     "produce-1": load("produce-1", 5),
     "produce-256": load("produce-256", 5, reserved_gb=9),
     "produce-java": Row(throughput.java, 7),
+    "serial": Row(one_record.serial, minimal=functools.partial(one_record.minimal_serial, "serial", 1)),
+    "trickle": Row(functools.partial(one_record.trickle, "trickle", 12), minimal=one_record.minimal_trickle),
+    "trickle-1000": Row(functools.partial(one_record.trickle, "trickle-1000", 1000)),
+    "trickle-session": Row(one_record.session_trickle),
+    "smallest": Row(smallest.run, is_cluster=True, needs_root=True),
     "single": Row(single, 3, from_memory=True),
     "paced": Row(paced, 3, from_memory=True),
     "start": Row(start),
     "restart": Row(restart, 4),
+    "idle": Row(idle_memory),
     "memory": Row(memory),
     "join": Row(join),
     "groups": Row(groups.run),
@@ -295,6 +313,9 @@ ROWS = {
     "cluster-transactions": Row(functools.partial(transactions.run, 3), is_cluster=True),
     "cluster-kill": Row(functools.partial(replication.failover, "kill"), is_cluster=True),
     "cluster-pause": Row(functools.partial(replication.failover, "pause"), is_cluster=True),
+    "cluster-cut": Row(functools.partial(replication.failover, "cut"), is_cluster=True, needs_root=True),
+    "cluster-serial": Row(one_record.cluster_serial, is_cluster=True, minimal=functools.partial(one_record.minimal_serial, "cluster-serial", 3)),
+    "cluster-memory": Row(replication.memory, 10, reserved_gb=2, is_cluster=True),
     "cluster-partitions": Row(many_partitions.run, 2, is_cluster=True),
     "cluster-million": Row(large_cluster.run, 3, is_cluster=True, with_kafka=False),
     "cluster-move": Row(reassignment.move, 22, reserved_gb=3, is_cluster=True),

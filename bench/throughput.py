@@ -36,6 +36,7 @@ WARM_UP_GB_MAX = 2
 LOADS = {
     "produce": Load(),
     "produce-long": Load(gigabytes=12),
+    "produce-slow": Load(gigabytes=0.8),
     "produce-prepared": Load(gigabytes=12, command="prepared"),
     "produce-small": Load(gigabytes=1, value_bytes=100),
     "produce-lz4": Load(codec="lz4"),
@@ -80,7 +81,7 @@ def written(broker, name, scale):
 def client_limit_mb_s(scale):
     """Returns the rate of the first load to a server that discards all records."""
     load, bootstrap = LOADS["produce"], f"127.0.0.1:{free_ports(1)[0]}"
-    server = measure.begin("discard", bootstrap, topic="load", partitions=load.partitions)
+    server = measure.begin("minimal", bootstrap, topic="load", partitions=load.partitions)
     result = measure.drive("produce", bootstrap, topic="load", records=load.records(scale), **load.options())
     measure.finish(server)
     return result["bytes"] / 1e6 / result["seconds"]

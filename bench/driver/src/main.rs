@@ -1,14 +1,17 @@
-//! Load generator of `bench/run`. Each command prints its result as one line of JSON.
+//! Load generator of `bench/run`. Each command prints its result as JSON in its last line.
 
 mod arguments;
-mod discard;
 mod first;
 mod idle;
 mod join;
+mod journal;
 mod keyed;
 mod latency;
+mod minimal;
 mod paced;
 mod prepared;
+mod serial;
+mod session;
 mod single;
 mod steady;
 mod stream;
@@ -25,9 +28,11 @@ const USAGE: &str = "bench-driver COMMAND --bootstrap HOST:PORT [--NAME VALUE ..
   first    --topic T                     wait for a broker to start, until the first record is acknowledged
   produce  --topic T --partitions N --records N --bytes N [--codec lz4]    librdkafka, acks=all, idempotent
   prepared --topic T --partitions N --records N --bytes N     repeat a prepared batch of 1 MB, acks=all
-  discard  --topic T --partitions N      listen on HOST:PORT and discard the records of librdkafka, until the end of the input
+  minimal  --topic T --partitions N [--journal FILE] [--followers A,B]    serve producers on HOST:PORT, until the end of the input
   keyed    --topic T --records N --bytes N --keys N           like produce, with this number of keys, to one partition
   consume  --topic T --partitions N --records N               librdkafka, from the beginning
+  session  --topic T --partitions N      consume in a fetch session, until the end of the input
+  serial   --topic T --partitions N --seconds N --bytes N     one record at a time, acks=all; --bootstrap lists the leaders in turn
   single   --topic T --partitions N --connections N --seconds N --bytes N --acks A    one record per request
   paced    --topic T --partitions N --rate N --seconds N --bytes N --linger MS        end-to-end latency
   steady   --topics T,U --partitions N --rate N --bytes N --linger MS     latency of acknowledgements, until the end of the input
@@ -53,9 +58,11 @@ fn run(command: &str, arguments: &Arguments) -> Result<String, Failure> {
         "first" => first::first(arguments),
         "produce" => stream::produce(arguments),
         "prepared" => prepared::prepared(arguments),
-        "discard" => discard::discard(arguments),
+        "minimal" => minimal::minimal(arguments),
         "keyed" => keyed::keyed(arguments),
         "consume" => stream::consume(arguments),
+        "session" => session::session(arguments),
+        "serial" => serial::serial(arguments),
         "single" => single::single(arguments),
         "paced" => paced::paced(arguments),
         "steady" => steady::steady(arguments),

@@ -4,13 +4,13 @@ use std::time::{Duration, Instant};
 
 use rdkafka::consumer::BaseConsumer;
 use rdkafka::message::Message;
-use rdkafka::producer::Producer;
+use rdkafka::producer::{Producer, ThreadedProducer};
 use rdkafka::topic_partition_list::Offset;
 
 use crate::Failure;
 use crate::arguments::Arguments;
 use crate::latency::Latencies;
-use crate::stream::{consumer, producer, send};
+use crate::stream::{Refused, consumer, producer, send};
 use crate::values::noise;
 
 const TICK: Duration = Duration::from_millis(1);
@@ -32,30 +32,36 @@ impl Pace {
     }
 }
 
-/// Produces at the given rate and consumes at the same time.
+/// Produces at the given rate and consumes at the same time. Prints a line when both clients are connected.
 pub fn paced(arguments: &Arguments) -> Result<String, Failure> {
     let rate = arguments.number("rate")?;
     let seconds: u64 = arguments.number("seconds")?;
     let consumer = consumer(arguments, Offset::End)?;
-    wait_for_the_end(&consumer, arguments)?;
+    let (producer, refused) = producer(arguments.text("bootstrap")?, arguments.text("linger")?)?;
+    wait_for_the_end(&producer, &consumer, arguments)?;
+    println!("ready");
     let pace = Pace { begin: Instant::now() + Duration::from_millis(200), rate, records: rate * seconds };
     let latencies = std::thread::scope(|scope| {
         let reader = scope.spawn(|| receive(&consumer, pace).map_err(|error| error.to_string()));
-        write(arguments, pace)?;
+        write(&producer, arguments, pace)?;
+        refused.check()?;
         Ok::<_, Failure>(reader.join().map_err(|_| "the reader panicked")??)
     })?;
     Ok(format!(r#"{{"records": {}, "seconds": {seconds}, {}}}"#, pace.records, latencies.fields()))
 }
 
 /// Waits until the consumer has resolved the end of every partition. A record from each partition shows that it has.
-fn wait_for_the_end(consumer: &BaseConsumer, arguments: &Arguments) -> Result<(), Failure> {
+fn wait_for_the_end(
+    producer: &ThreadedProducer<Refused>,
+    consumer: &BaseConsumer,
+    arguments: &Arguments,
+) -> Result<(), Failure> {
     let (topic, partitions): (&str, i32) = (arguments.text("topic")?, arguments.number("partitions")?);
-    let (producer, refused) = producer(arguments.text("bootstrap")?, "0")?;
     let mut seen = vec![false; partitions as usize];
     let begin = Instant::now();
     while seen.contains(&false) {
         for partition in (0..partitions).filter(|partition| !seen[*partition as usize]) {
-            send(&producer, topic, partition, b"hello")?;
+            send(producer, topic, partition, b"hello")?;
         }
         producer.flush(TIMEOUT)?;
         while let Some(message) = consumer.poll(Duration::from_millis(50)) {
@@ -65,21 +71,19 @@ fn wait_for_the_end(consumer: &BaseConsumer, arguments: &Arguments) -> Result<()
             return Err("the consumer did not receive the first records in time".into());
         }
     }
-    refused.check()
+    Ok(())
 }
 
 /// Sends the records. Each value starts with the number of the record.
-fn write(arguments: &Arguments, pace: Pace) -> Result<(), Failure> {
+fn write(producer: &ThreadedProducer<Refused>, arguments: &Arguments, pace: Pace) -> Result<(), Failure> {
     let (topic, partitions): (&str, u64) = (arguments.text("topic")?, arguments.number("partitions")?);
-    let (producer, refused) = producer(arguments.text("bootstrap")?, arguments.text("linger")?)?;
     let mut value = noise(arguments.number("bytes")?);
     for index in 0..pace.records {
         std::thread::sleep(pace.due(index).saturating_duration_since(Instant::now()));
         value[..8].copy_from_slice(&index.to_be_bytes());
-        send(&producer, topic, (index % partitions) as i32, &value)?;
+        send(producer, topic, (index % partitions) as i32, &value)?;
     }
-    producer.flush(TIMEOUT)?;
-    refused.check()
+    Ok(producer.flush(TIMEOUT)?)
 }
 
 /// Receives all records and measures their latencies.

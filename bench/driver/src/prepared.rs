@@ -9,13 +9,12 @@ use crate::arguments::Arguments;
 use crate::first::now_ms;
 use crate::stream::result;
 use crate::values::noise;
-use crate::wire::{batch_of, connect, produce, produce_error, receive};
+use crate::wire::{ACKS_ALL, await_acknowledgement, batch_of, connect, produce};
 
 /// The values of a batch. With their headers, they are about as large as a full batch of librdkafka.
 const VALUES_BYTES: usize = 980_000;
 /// The limit of idempotent producers.
 const IN_FLIGHT_MAX: usize = 5;
-const ACKS_ALL: i16 = -1;
 
 /// Sends at least this many records on a single connection, round-robin to all partitions.
 pub fn prepared(arguments: &Arguments) -> Result<String, Failure> {
@@ -39,11 +38,4 @@ fn send_all(stream: &mut TcpStream, requests: &[Vec<u8>], count: usize) -> Resul
         stream.write_all(request)?;
     }
     (0..count.min(IN_FLIGHT_MAX)).try_for_each(|_| await_acknowledgement(stream))
-}
-
-fn await_acknowledgement(stream: &mut TcpStream) -> Result<(), Failure> {
-    match produce_error(&receive(stream)?)? {
-        0 => Ok(()),
-        error => Err(format!("produce failed with error {error}").into()),
-    }
 }

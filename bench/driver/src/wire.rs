@@ -29,6 +29,9 @@ pub const CREATE_TOPICS: i16 = 19;
 /// InitProducerId.
 pub const INIT_PRODUCER_ID: i16 = 22;
 
+/// The value of `acks` that waits for all in-sync replicas.
+pub const ACKS_ALL: i16 = -1;
+
 const CLIENT_ID: &str = "bench";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -174,6 +177,17 @@ impl Reading<'_> {
         Ok(i32::from_be_bytes(self.take(4)?.try_into()?))
     }
 
+    /// Reads eight bytes.
+    pub fn i64(&mut self) -> Result<i64, Failure> {
+        Ok(i64::from_be_bytes(self.take(8)?.try_into()?))
+    }
+
+    /// Reads bytes after their length in four bytes. Null is empty.
+    pub fn bytes(&mut self) -> Result<&[u8], Failure> {
+        let len = usize::try_from(self.i32()?).unwrap_or_default();
+        self.take(len)
+    }
+
     /// Reads a string after its length in two bytes.
     pub fn string(&mut self) -> Result<String, Failure> {
         let len = usize::try_from(self.i16()?)?;
@@ -196,12 +210,20 @@ pub fn ask(stream: &mut TcpStream, request: &[u8]) -> Result<Vec<u8>, Failure> {
 }
 
 /// Reads the next response, without the size field.
-pub fn receive(stream: &mut TcpStream) -> Result<Vec<u8>, Failure> {
+pub fn receive(stream: &mut impl Read) -> Result<Vec<u8>, Failure> {
     let mut size = [0; 4];
     stream.read_exact(&mut size)?;
     let mut answer = vec![0; u32::from_be_bytes(size) as usize];
     stream.read_exact(&mut answer)?;
     Ok(answer)
+}
+
+/// Reads the response to [`produce`], and fails if it has an error code.
+pub fn await_acknowledgement(stream: &mut impl Read) -> Result<(), Failure> {
+    match produce_error(&receive(stream)?)? {
+        0 => Ok(()),
+        error => Err(format!("produce failed with error {error}").into()),
+    }
 }
 
 #[cfg(test)]

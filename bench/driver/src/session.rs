@@ -1,0 +1,76 @@
+//! A consumer with a fetch session (KIP-227), like Kafka's Java consumer. librdkafka has none, and names all partitions in each fetch.
+
+use crate::Failure;
+use crate::arguments::Arguments;
+use crate::wire::{FETCH, Fields, Reading, ask, connect, request};
+
+/// The defaults of the Java consumer.
+const WAIT_MS_MAX: i32 = 500;
+const RESPONSE_BYTES_MAX: i32 = 50 << 20;
+const PARTITION_BYTES_MAX: i32 = 1 << 20;
+
+struct Session {
+    id: i32,
+    epoch: i32,
+    /// The partitions that the next request names, with their offsets.
+    changed: Vec<(i32, i64)>,
+}
+
+/// Reads a topic from its beginning until the end of the input. Prints a line when it has caught up.
+pub fn session(arguments: &Arguments) -> Result<String, Failure> {
+    let (topic, mut stream) = (arguments.text("topic")?, connect(arguments.text("bootstrap")?)?);
+    let changed = (0..arguments.number("partitions")?).map(|partition| (partition, 0)).collect();
+    let (mut session, mut records) = (Session { id: 0, epoch: 0, changed }, 0);
+    while session.advance(&ask(&mut stream, &session.request(topic))?)? > 0 {}
+    println!("ready");
+    let input = std::thread::spawn(|| std::io::stdin().lines().count());
+    while !input.is_finished() {
+        records += session.advance(&ask(&mut stream, &session.request(topic))?)?;
+    }
+    Ok(format!(r#"{{"records": {records}}}"#))
+}
+
+impl Session {
+    /// Creates a Fetch request, version 7.
+    fn request(&self, topic: &str) -> Vec<u8> {
+        let limits = Fields::default().i32(-1).i32(WAIT_MS_MAX).i32(1).i32(RESPONSE_BYTES_MAX).i8(0);
+        let mut fields = limits.i32(self.id).i32(self.epoch).i32(1).string(topic).i32(self.changed.len() as i32);
+        for (partition, offset) in &self.changed {
+            fields = fields.i32(*partition).i64(*offset).i64(-1).i32(PARTITION_BYTES_MAX);
+        }
+        request(FETCH, 7, &fields.i32(0).done())
+    }
+
+    /// Applies a response, and returns the number of its records.
+    fn advance(&mut self, response: &[u8]) -> Result<i64, Failure> {
+        let mut fields = Reading::of(response, 4 + 4); // correlation id, throttle time
+        let (error, id) = (fields.i16()?, fields.i32()?);
+        if error != 0 || id == 0 {
+            return Err(format!("the broker keeps no fetch session: error {error}").into());
+        }
+        *self = Self { id, epoch: self.epoch + 1, changed: Vec::new() };
+        let mut records = 0;
+        for _ in 0..fields.i32()? {
+            fields.string()?;
+            for _ in 0..fields.i32()? {
+                records += self.advance_partition(&mut fields)?;
+            }
+        }
+        Ok(records)
+    }
+
+    fn advance_partition(&mut self, fields: &mut Reading<'_>) -> Result<i64, Failure> {
+        let (partition, error) = (fields.i32()?, fields.i16()?);
+        if error != 0 {
+            return Err(format!("the fetch of partition {partition} failed with error {error}").into());
+        }
+        fields.skip(3 * 8 + 4)?; // high watermark, last stable offset, log start offset, no aborted transactions
+        let (mut batches, mut records, mut next) = (Reading::of(fields.bytes()?, 0), 0, None);
+        while let (Ok(base_offset), Ok(batch)) = (batches.i64(), batches.bytes()) {
+            let count = i64::from(Reading::of(batch, 4 + 1 + 4 + 2).i32()?) + 1; // the last offset delta
+            (records, next) = (records + count, Some((partition, base_offset + count)));
+        }
+        self.changed.extend(next);
+        Ok(records)
+    }
+}
