@@ -43,25 +43,30 @@ public class FlinkCopy {
         // A killed Flink cannot remove its temporary files.
         System.setProperty("java.io.tmpdir", arguments[1]);
         var flink = StreamExecutionEnvironment.createLocalEnvironment(Configuration.fromMap(SETTINGS));
-        flink.fromSource(source, WatermarkStrategy.noWatermarks(), "events").flatMap(new Gates(arguments[1])).sinkTo(sink);
+        var events = flink.fromSource(source, WatermarkStrategy.noWatermarks(), "events").flatMap(new Gates(arguments[1], false));
+        // A task reports a complete checkpoint from the end of each branch to the source. Only an earlier branch precedes the sink's commit.
+        events.flatMap(new Gates(arguments[1], true));
+        events.sinkTo(sink);
         flink.execute();
     }
 
     /** Holds the task after the sink has received a value `open-…`, or after the checkpoint of a value `checkpointed-…`. */
     public static class Gates implements FlatMapFunction<String, String>, CheckpointedFunction, CheckpointListener {
         final String folder;
+        final boolean atCheckpoint;
         String received;
         String checkpointed;
 
-        Gates(String folder) {
+        Gates(String folder, boolean atCheckpoint) {
             this.folder = folder;
+            this.atCheckpoint = atCheckpoint;
         }
 
         @Override
         public void flatMap(String value, Collector<String> sink) throws Exception {
             sink.collect(value);
-            if (value.startsWith("open-")) hold(value);
-            if (value.startsWith("checkpointed-")) received = value;
+            if (!atCheckpoint && value.startsWith("open-")) hold(value);
+            if (atCheckpoint && value.startsWith("checkpointed-")) received = value;
         }
 
         @Override

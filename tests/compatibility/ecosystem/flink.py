@@ -43,6 +43,7 @@ class Job(Program):
         """The restored sink commits the checkpoint's transaction with the stored producer id and epoch, without InitProducerId."""
         with self.held_at("checkpointed-fails"):
             crash(self.broker)
+            check("checkpointed-fails" not in self.copies.values(), "the sink has committed the transaction before the faults")
         return self.copy()
 
 
