@@ -16,6 +16,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import threading
 from pathlib import Path
 
 from tests.harness.checks import Failure, check, wait_until
@@ -27,13 +28,31 @@ CLUSTER_ID = "WW91bC10ZXN0LWNsdXN0ZQ"
 START_SECONDS_MAX = 180
 STOP_SECONDS_MAX = 30
 TEST_JVM = ["-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
+PORTS_PER_BLOCK = 64
+BLOCKS_LOCK = threading.Lock()
+
+
+@functools.cache
+def reserve_block(number):
+    """A socket whose name reserves a block of ports until this process ends. None if another process has the block."""
+    reservation = socket.socket(socket.AF_UNIX)
+    try:
+        reservation.bind(f"\0yeoul-test-ports-{number}")
+    except OSError:
+        reservation.close()
+        return None
+    return reservation
 
 
 def free_ports(count):
-    """Free ports on the loopback interface, below the range for outgoing connections."""
+    """Free ports on the loopback interface, below the range for outgoing connections. No other process gets them from this function, but
+    this process gets them again while they are free."""
     found = []
     start = 15000 + (os.getpid() * 37) % 15000
-    for port in range(start, 32000):
+    for port in range(start - start % PORTS_PER_BLOCK, 32000):
+        with BLOCKS_LOCK:
+            if not reserve_block(port // PORTS_PER_BLOCK):
+                continue
         with socket.socket() as listener:
             try:
                 listener.bind(("127.0.0.1", port))
