@@ -4,6 +4,7 @@ from contextlib import closing
 
 from tests.harness.checks import check
 from tests.replication.cluster.topics import EARLIEST, LATEST, Topic, expect, retried
+from tests.replication.cluster.transactions import TRANSACTION_KEY, RawProducer, check_committed, coordinator_of
 
 PROPERTIES = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 4_000}
 
@@ -104,11 +105,10 @@ def first_batch(cluster):
 
 
 def forgotten_producer(cluster):
-    """librdkafka, whose first batch can be at another broker, continues in the middle of its sequence only with a retry"""
+    """an unknown producer continues in the middle of its sequence only with a retry, because its first batch can be at another broker"""
     topic = Topic(cluster, "forgotten", [2, 3])
     topic.write("a")
     with closing(cluster[2].connect()) as connection:
-        connection.ask("ApiVersions", 4, {"client_software_name": "librdkafka", "client_software_version": "2"})
         for error in ["NOT_LEADER_OR_FOLLOWER", "NONE"] if cluster[2].kind == "yeoul" else ["NONE"]:
             for sequence in (5, 6):
                 expect(send_batch(connection, topic, 7, sequence), error)
@@ -116,9 +116,41 @@ def forgotten_producer(cluster):
     topic.check_values("a560")
 
 
+def unordered_connections(cluster):
+    """an unknown producer keeps its order, although its batches arrive unordered on several connections"""
+    topic = Topic(cluster, "unordered", [2, 3])
+    topic.write("a")
+    if cluster[2].kind == "yeoul":
+        for sequence, error in [(2, "NOT_LEADER_OR_FOLLOWER"), (1, "NOT_LEADER_OR_FOLLOWER"), (2, "OUT_OF_ORDER_SEQUENCE_NUMBER")]:
+            with closing(cluster[2].connect()) as connection:
+                expect(send_batch(connection, topic, 7, sequence), error)
+    for sequence in range(3):
+        expect(topic.produce(cluster[2], str(sequence), producer=(7, 0, sequence)))
+    topic.check_values("a012")
+
+
+def first_batch_of_transaction(cluster):
+    """an unknown producer keeps its order in a transaction of version 1, whose first batch went to another broker"""
+    topic = Topic(cluster, "begun", [2, 3])
+    topic.write("a")
+    producer = RawProducer(topic)
+    fields = producer.identity | {"topics": [{"name": topic.name, "partitions": [0]}]}
+    coordinator = coordinator_of(cluster, topic.name, TRANSACTION_KEY)
+    coordinator.ask("AddPartitionsToTxn", 3, {f"v3_and_below_{name}": value for name, value in fields.items()})
+    with closing(cluster[2].connect()) as connection:
+        for sequence in (1, 2) if cluster[2].kind == "yeoul" else ():
+            response = connection.ask(*producer.produce_request(str(sequence), sequence, version=11))
+            expect(response["responses"][0]["partition_responses"][0], "NOT_LEADER_OR_FOLLOWER")
+    for sequence in range(3):
+        expect(producer.produce(str(sequence), sequence, version=11))
+    expect(producer.ask("EndTxn", 4, committed=True))
+    check_committed(topic, *"a012")
+
+
 def send_batch(connection, topic, producer_id, sequence):
     """The value of the record is its sequence number."""
     return connection.ask(*topic.produce_request(str(sequence), producer=(producer_id, 0, sequence)))["responses"][0]["partition_responses"][0]
 
 
-SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage, forgotten_producer, first_batch]
+SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage, forgotten_producer, unordered_connections,
+             first_batch, first_batch_of_transaction]

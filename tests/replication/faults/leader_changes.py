@@ -34,7 +34,7 @@ def produce(cluster, seconds):
             for index in PARTITIONS:
                 producer.produce(TOPIC, str(number), partition=index)
             producer.poll(0.002)
-            if number == 0:  # A leader accepts any sequence number from a producer that it does not know.
+            if number == 0:  # Apache Kafka accepts any sequence number from a producer that it does not know.
                 producer.flush(60)
             if number % ROUNDS_PER_CHANGE == 0:
                 changes.append(operator.submit(change_leaders, cluster, len(changes)))

@@ -528,6 +528,10 @@ impl Publisher {
     ) {
         let Assigned { topic, settings, number, known, .. } = *assigned;
         let leads = known.leading_broker() == Some(self.node_id);
+        let former = self.partitions.in_any_role(topic.id, number);
+        let same_role = former
+            .as_ref()
+            .filter(|it| it.leads == leads && it.leader_epoch == known.leader_epoch && Arc::ptr_eq(&it.log, &log));
         let partition = Partition {
             leads,
             topic_id: topic.id,
@@ -535,6 +539,7 @@ impl Publisher {
             log_dir: directory.dir,
             acknowledgements: directory.acknowledgements,
             leader_epoch: known.leader_epoch,
+            role_since_ms: same_role.map_or_else(|| self.clock.uptime_ms(), |it| it.role_since_ms),
             replica,
             in_sync: known.isr.len(),
             in_sync_min: in_sync_min(settings, known),
@@ -542,7 +547,7 @@ impl Publisher {
             value_validation: settings.value_validation,
             meter: self.partitions.meter(topic.id, number),
             empty_run: Arc::default(),
-            tiered: self.partitions.in_any_role(topic.id, number).map(|it| Arc::clone(&it.tiered)).unwrap_or_default(),
+            tiered: former.map(|it| Arc::clone(&it.tiered)).unwrap_or_default(),
         };
         partition.tiered.store(tiered.map(Arc::new));
         let has_enough_in_sync = partition.has_enough_in_sync();

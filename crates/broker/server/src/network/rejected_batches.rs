@@ -6,17 +6,15 @@
 //! - librdkafka sends it to a new leader, while its thread for the former leader still queues the retries (librdkafka#4953).
 //!
 //! A producer's retries start with its oldest batch. If that batch has a gap, the partition has lost records, and the producer learns it.
-//!
-//! A log sees no gap in the first batch of an unknown producer. If it appended a batch that has overtaken a retry, librdkafka would report
-//! the success of both batches, and never send the earlier one again. So the connection rejects that batch before the append.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use host::threads::Mutex;
-use protocol::messages::produce_request::TopicProduceData;
 use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Uuid};
+use storage::producers::is_sequence_after;
 
 use super::{Peer, Software};
 
@@ -27,21 +25,29 @@ const PARTITIONS_MAX: usize = 1024;
 #[derive(Default)]
 pub(crate) struct RejectedBatches(OnceLock<Mutex<Rejections>>);
 
+/// The place of a batch among the batches of its producer.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Sequence {
+    /// The id and the epoch.
+    producer: (i64, i16),
+    first: i32,
+}
+
+impl Sequence {
+    pub(crate) fn of(records: &[u8]) -> Sequence {
+        let of = |it: BatchHeader| Sequence { producer: (it.producer_id, it.producer_epoch), first: it.base_sequence };
+        BatchHeader::parse(records).map(of).unwrap_or_default()
+    }
+}
+
 impl Peer {
-    /// Whether the gaps of a request get a retry. Only librdkafka needs that in a transaction: other producers abort it after a gap.
-    pub(crate) fn revises_gaps(&self, is_transactional: bool) -> bool {
-        !is_transactional || self.can_reorder()
-    }
-
-    /// Whether the batch of an unknown producer must count as a gap. [`Peer::revise_gap`] then asks for a retry, in which the oldest batch
-    /// passes with any sequence number, because the log can have forgotten its producer.
-    pub(crate) fn may_overtake(&self, topic: &TopicProduceData, index: i32, sequence: i32) -> bool {
-        let partition = (hash(&topic.name, topic.topic_id), index);
-        sequence > 0 && self.rejections().lock().may_overtake(partition, sequence, self.can_reorder())
-    }
-
-    /// Notes the outcome of an append, and replaces an error that a retry can resolve. `sequence` is the batch's first sequence number.
-    pub(crate) fn revise_gap(&self, topic: &TopicProduceResponse, batch: &mut PartitionProduceResponse, sequence: i32) {
+    /// Notes the outcome of an append, and replaces an error that a retry can resolve.
+    pub(crate) fn revise_gap(
+        &self,
+        topic: &TopicProduceResponse,
+        batch: &mut PartitionProduceResponse,
+        sequence: Sequence,
+    ) {
         if self.rejected_batches.0.get().is_none() && batch.error_code == 0 {
             return;
         }
@@ -50,7 +56,8 @@ impl Peer {
             self.rejections().lock().revise(partition, sequence, batch.error_code.into(), self.can_reorder()).code();
     }
 
-    fn can_reorder(&self) -> bool {
+    /// Whether the client is known to send a new batch before its retries.
+    pub(crate) fn can_reorder(&self) -> bool {
         self.software.get().is_some_and(Software::is_librdkafka)
     }
 
@@ -64,7 +71,7 @@ fn hash(topic: &str, id: Uuid) -> u32 {
 }
 
 struct Rejection {
-    sequence: i32,
+    sequence: Sequence,
     /// The error that the client received.
     error: ErrorCode,
     /// Whether the client got a retry for a gap that no outage explains. It gets only one.
@@ -76,18 +83,13 @@ struct Rejection {
 struct Rejections(BTreeMap<(u32, i32), Rejection>);
 
 impl Rejections {
-    /// True only if [`Rejections::revise`] gives the gap a retry.
-    fn may_overtake(&self, partition: (u32, i32), sequence: i32, can_reorder: bool) -> bool {
-        match self.0.get(&partition) {
-            Some(last) => is_after(sequence, last.sequence) || (can_reorder && !last.had_retry),
-            None => can_reorder && (self.0.len() < PARTITIONS_MAX || self.0.values().any(|last| !last.had_retry)),
-        }
-    }
-
-    fn revise(&mut self, partition: (u32, i32), sequence: i32, error: ErrorCode, can_reorder: bool) -> ErrorCode {
+    fn revise(&mut self, partition: (u32, i32), sequence: Sequence, error: ErrorCode, can_reorder: bool) -> ErrorCode {
         let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
-        let (revised, had_retry) = match self.0.remove(&partition) {
-            Some(last) if is_gap && is_after(sequence, last.sequence) => (last.error, last.had_retry),
+        let last = self.0.remove(&partition).filter(|last| last.sequence.producer == sequence.producer);
+        let (revised, had_retry) = match last {
+            Some(last) if is_gap && is_sequence_after(sequence.first, last.sequence.first) => {
+                (last.error, last.had_retry)
+            }
             Some(last) if is_gap && last.had_retry => return error,
             // This error uses up none of the producer's `retries`.
             _ if is_gap && can_reorder => (ErrorCode::NotLeaderOrFollower, true),
@@ -104,11 +106,6 @@ impl Rejections {
     }
 }
 
-/// Sequence numbers wrap around at 2^31.
-fn is_after(sequence: i32, other: i32) -> bool {
-    (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
-}
-
 /// Whether the partition caused the error, and not the batch.
 fn is_outage(error: ErrorCode) -> bool {
     error.is_retriable() && error != ErrorCode::CorruptMessage
@@ -122,9 +119,13 @@ mod tests {
 
     use super::*;
 
+    fn at(first: i32) -> Sequence {
+        Sequence { producer: (7, 0), first }
+    }
+
     fn revised<const N: usize>(can_reorder: bool, batches: [(i32, ErrorCode); N]) -> [ErrorCode; N] {
         let mut rejections = Rejections::default();
-        batches.map(|(sequence, error)| rejections.revise((0, 0), sequence, error, can_reorder))
+        batches.map(|(sequence, error)| rejections.revise((0, 0), at(sequence), error, can_reorder))
     }
 
     #[test]
@@ -136,8 +137,8 @@ mod tests {
     #[test]
     fn an_outage_explains_no_gap_of_another_partition() {
         let mut rejections = Rejections::default();
-        rejections.revise((0, 0), 1, OUTAGE, false);
-        assert_eq!(rejections.revise((0, 1), 2, GAP, false), GAP);
+        rejections.revise((0, 0), at(1), OUTAGE, false);
+        assert_eq!(rejections.revise((0, 1), at(2), GAP, false), GAP);
     }
 
     #[test]
@@ -155,14 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn old_outages_of_many_partitions_let_no_batch_overtake() {
+    fn another_producer_or_epoch_gets_its_own_retry() {
         let mut rejections = Rejections::default();
-        for number in 0..2000 {
-            rejections.revise((1, number), 1, OUTAGE, true);
+        for producer in [(7, 0), (7, 1), (8, 1)] {
+            assert_eq!(rejections.revise((0, 0), Sequence { producer, first: 1 }, GAP, true), RETRY);
         }
-        assert!(rejections.may_overtake((0, 0), 5, true));
-        assert_eq!(rejections.revise((0, 0), 5, GAP, true), RETRY);
-        assert!(!rejections.may_overtake((0, 0), 5, true));
     }
 
     #[test]
@@ -170,11 +168,11 @@ mod tests {
         for (outdated, gaps) in [(0, 1025), (0, 3000), (1024, 2)] {
             let mut rejections = Rejections::default();
             for number in 0..outdated {
-                rejections.revise((1, number), 1, OUTAGE, true);
+                rejections.revise((1, number), at(1), OUTAGE, true);
             }
             let mut retrying: Vec<i32> = (0..gaps).collect();
             for _ in 0..2 {
-                retrying.retain(|number| rejections.revise((0, *number), 1, GAP, true) == RETRY);
+                retrying.retain(|number| rejections.revise((0, *number), at(1), GAP, true) == RETRY);
             }
             assert_eq!(retrying.len(), 0, "of {gaps} partitions");
         }

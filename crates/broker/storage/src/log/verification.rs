@@ -1,12 +1,23 @@
-//! Checks that precede the appends of a transaction.
+//! Checks that precede the appends of a transaction or of an unknown producer.
 
 use protocol::records::{BatchHeader, read_end_txn};
 
 use super::Log;
 use crate::AppendError;
-use crate::producers::{Origin, ProducerError, TransactionalWrite, VerificationGuard};
+use crate::producers::{Attempt, Origin, ProducerError, TransactionalWrite, VerificationGuard};
 
 impl Log {
+    /// Returns whether the log remembers a batch or a marker of the producer, and so knows its next sequence number.
+    pub fn knows_sequence(&self, producer_id: i64) -> bool {
+        self.writer.lock().producers.has_state(producer_id)
+    }
+
+    /// Notes that the leader has received a batch of an unknown producer. The log then appends no later batch before the oldest one.
+    /// Returns `None` for a known producer and for an invalid sequence number, which the append checks.
+    pub fn note_attempt(&self, batch: &BatchHeader, leader_epoch: i32, now_ms: i64) -> Option<Attempt> {
+        self.writer.lock().producers.note_attempt(batch, leader_epoch, now_ms)
+    }
+
     /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch with
     /// [`Origin::Transaction`] and the result.
     ///

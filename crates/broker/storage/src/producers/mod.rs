@@ -18,13 +18,18 @@ pub use state::Duplicate;
 use state::ProducerState;
 use transactions::Transactions;
 use verification::Verifications;
-pub use verification::{TransactionalWrite, VerificationGuard};
+pub use verification::{Attempt, TransactionalWrite, VerificationGuard};
 
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
 
 /// A new leader expects no late retry from a producer whose last batch is this far behind the end of the log.
 const IDLE_OFFSETS: i64 = 10_000_000;
+
+/// Compares two sequence numbers, which wrap around at 2^31.
+pub fn is_sequence_after(sequence: i32, other: i32) -> bool {
+    (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
+}
 
 /// The origin of appended records. It determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,9 +186,20 @@ impl Producers {
         self.states.len() + self.verifications.as_ref().map_or(0, |verifications| verifications.count())
     }
 
+    /// Returns whether the state has a batch or a marker of the producer.
+    pub(crate) fn has_state(&self, producer_id: i64) -> bool {
+        self.states.contains_key(&producer_id)
+    }
+
+    /// Keeps the place of an unknown producer's oldest batch. Returns `None` for a known producer, and for an invalid sequence number.
+    pub(crate) fn note_attempt(&mut self, batch: &BatchHeader, leader_epoch: i32, now_ms: i64) -> Option<Attempt> {
+        let needs_place = batch.base_sequence >= 0 && !self.has_state(batch.producer_id);
+        needs_place.then(|| self.verifications.get_or_insert_default().note_attempt(batch, leader_epoch, now_ms))
+    }
+
     /// Returns whether the producer has a state or an unfinished verification.
     pub(crate) fn has_entry(&self, producer_id: i64) -> bool {
-        self.states.contains_key(&producer_id)
+        self.has_state(producer_id)
             || self.verifications.as_ref().is_some_and(|verifications| verifications.guard(producer_id).is_some())
     }
 
@@ -285,6 +301,8 @@ impl Producers {
         }
         if let Some(verifications) = &mut self.verifications {
             verifications.record(batch);
+            // Only transactions need this memory again soon.
+            self.verifications.take_if(|it| it.count() == 0 && !batch.is_transactional());
         }
         let state = self.states.entry(batch.producer_id).or_insert_with(|| Box::new(ProducerState::new(batch)));
         let Some(marker) = marker else {

@@ -250,3 +250,30 @@ fn an_unused_guard_expires() {
     producers.expire(DAY_MS, DAY_MS);
     assert_eq!(check_verified(&producers, 0, 0, guard), ErrorCode::InvalidTxnState);
 }
+
+/// Each attempt has a leader epoch, a producer epoch and a sequence number.
+fn attempts<const N: usize>(sent: [(i32, i16, i32); N]) -> [Attempt; N] {
+    let mut producers = Producers::default();
+    sent.map(|(leader, epoch, sequence)| {
+        producers.note_attempt(&batch(epoch, sequence, 1, 0).header(), leader, 0).unwrap()
+    })
+}
+
+#[test]
+fn a_repeated_batch_is_the_oldest_only_within_a_leader_epoch_and_a_producer_epoch() {
+    assert_eq!(attempts([(0, 0, 5), (0, 0, 5)]), [Attempt::Doubtful, Attempt::Oldest]);
+    assert_eq!(attempts([(0, 0, 5), (2, 0, 5), (2, 1, 5)]), [Attempt::Doubtful; 3]);
+}
+
+#[test]
+fn the_sequence_number_0_does_not_overtake_the_largest_one() {
+    assert_eq!(attempts([(0, 0, i32::MAX), (0, 0, 0)]), [Attempt::Doubtful, Attempt::Overtaking]);
+}
+
+#[test]
+fn the_first_append_frees_the_place_of_its_batch() {
+    let (mut producers, first) = (Producers::default(), batch(0, 0, 1, 0).header());
+    producers.note_attempt(&first, 0, 0);
+    producers.record(&first, None);
+    assert!(producers.verifications.is_none());
+}

@@ -2,13 +2,15 @@
 //!
 //! The transaction can end while the confirmation travels. An append after its marker would open a transaction that never ends. The marker
 //! therefore invalidates the guard that the append needs.
+//!
+//! An entry also keeps the place of an unknown producer's oldest batch until its append, with or without a transaction.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use protocol::records::{BatchHeader, NO_SEQUENCE};
 
-use super::ProducerError;
+use super::{ProducerError, is_sequence_after};
 
 /// Connects a verification with the append that follows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,12 +37,31 @@ pub struct TransactionalWrite {
     pub is_v2: bool,
 }
 
+/// What a leader knows about the order of an unknown producer's batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// The batch has the sequence number 0, or repeats the oldest batch. A producer's retries start with its oldest batch.
+    Oldest,
+    /// The batch is the oldest so far. Either the log has forgotten the producer, or an earlier batch went to another leader.
+    Doubtful,
+    /// The leader has received an earlier batch, and has not appended it.
+    Overtaking,
+}
+
 #[derive(Clone, Debug)]
 struct Verification {
     guard: VerificationGuard,
     /// The write with the lowest sequence number in the newest epoch.
     first: TransactionalWrite,
+    /// The leader epoch of the last attempt.
+    leader_epoch: Option<i32>,
     started_ms: i64,
+}
+
+impl TransactionalWrite {
+    fn displaces(&self, first: &TransactionalWrite) -> bool {
+        self.epoch > first.epoch || (self.epoch == first.epoch && is_sequence_after(first.sequence, self.sequence))
+    }
 }
 
 /// The unfinished verifications by producer id.
@@ -49,12 +70,28 @@ pub(super) struct Verifications(BTreeMap<i64, Verification>);
 
 impl Verifications {
     pub(super) fn begin(&mut self, write: TransactionalWrite, now_ms: i64) -> VerificationGuard {
-        let new = || Verification { guard: VerificationGuard::unique(), first: write, started_ms: now_ms };
-        let Verification { guard, first, .. } = self.0.entry(write.producer_id).or_insert_with(new);
-        if write.epoch > first.epoch || (write.epoch == first.epoch && write.sequence < first.sequence) {
+        let Verification { guard, first, .. } = self.entry(write, now_ms);
+        if write.displaces(first) {
             *first = write;
         }
         *guard
+    }
+
+    pub(super) fn note_attempt(&mut self, batch: &BatchHeader, leader_epoch: i32, now_ms: i64) -> Attempt {
+        let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } = *batch;
+        let write = TransactionalWrite { producer_id, epoch, sequence, is_v2: false };
+        let entry = self.entry(write, now_ms);
+        // Since an attempt in another leader epoch, the producer can have sent any batch to another leader.
+        if entry.leader_epoch.replace(leader_epoch) != Some(leader_epoch) || write.displaces(&entry.first) {
+            entry.first = write;
+            return if sequence == 0 { Attempt::Oldest } else { Attempt::Doubtful };
+        }
+        if sequence == entry.first.sequence { Attempt::Oldest } else { Attempt::Overtaking }
+    }
+
+    fn entry(&mut self, first: TransactionalWrite, started_ms: i64) -> &mut Verification {
+        let new = || Verification { guard: VerificationGuard::unique(), first, leader_epoch: None, started_ms };
+        self.0.entry(first.producer_id).or_insert_with(new)
     }
 
     pub(super) fn count(&self) -> usize {
@@ -82,9 +119,7 @@ impl Verifications {
     /// A marker with the epoch of a version 2 write usually ends the previous transaction. But EndTxn 4 keeps the epoch, so the marker can
     /// also end the verified transaction. Only the coordinator can tell, so the leader must ask it again.
     pub(super) fn record(&mut self, batch: &BatchHeader) {
-        if batch.is_transactional() {
-            self.0.remove(&batch.producer_id);
-        }
+        self.0.remove(&batch.producer_id);
     }
 
     pub(super) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {

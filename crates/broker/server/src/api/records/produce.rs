@@ -8,6 +8,7 @@
 //!    busy or the log moves to another directory, the batch waits. It also waits once for an unknown schema id (`validation`).
 //! 4. `log_dirs::acknowledgements` wakes the request after the flush. With acks=all, it then waits for the high watermark.
 
+mod first_batch;
 mod late_retry;
 mod records;
 mod rules;
@@ -21,7 +22,6 @@ use bytes::BytesMut;
 use protocol::messages::produce_request::TopicProduceData;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse};
 use protocol::messages::{ProduceRequest, ProduceResponse};
-use protocol::records::{BatchHeader, NO_SEQUENCE};
 use protocol::{ErrorCode, Message, Reader, Uuid};
 use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, Position};
 use tokio::sync::{Notify, oneshot};
@@ -34,6 +34,7 @@ use crate::api::{Call, new_leaders};
 use crate::coordinators::transactions::verification::Verification;
 use crate::log_dirs::acknowledgements::Acknowledgements;
 use crate::log_dirs::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
+use crate::network::rejected_batches::Sequence;
 use crate::network::{CloseReason, Done, Replicating, Started};
 use crate::node::long_work::{self, TURN_MAX};
 use crate::partitions::Partition;
@@ -69,8 +70,7 @@ struct PartitionBatch {
     topic: usize,
     index: i32,
     bytes: usize,
-    /// The first sequence number.
-    sequence: i32,
+    sequence: Sequence,
     state: BatchState,
 }
 
@@ -283,9 +283,7 @@ impl Work {
                 BatchState::Refused(response) => response,
                 BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
             };
-            if call.peer.revises_gaps(self.verification.is_some()) {
-                call.peer.revise_gap(&responses[batch.topic], &mut response, batch.sequence);
-            }
+            call.peer.revise_gap(&responses[batch.topic], &mut response, batch.sequence);
             responses[batch.topic].partition_responses.push(response);
         }
         let response = ProduceResponse { responses, ..Default::default() };
@@ -304,7 +302,7 @@ fn split(
 ) -> Vec<PartitionBatch> {
     let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
         let bytes = records.len();
-        let sequence = BatchHeader::parse(&records).map_or(NO_SEQUENCE, |header| header.base_sequence);
+        let sequence = Sequence::of(&records);
         let admitted = rules.admit(broker, call, topic, data.index, records);
         let state = admitted.unwrap_or_else(|error| BatchState::Refused(refused(data.index, error)));
         PartitionBatch { topic: topic_index, index: data.index, bytes, sequence, state }
@@ -319,7 +317,7 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
     let appended = match validation::append(broker, &partition, records, info) {
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {
-            return pass.catch_up.judge(Pending { partition, records, origin }, index, &faults, now_ms);
+            return pass.catch_up.judge(Pending { partition, records, origin }, index, &faults);
         }
         (done, _) => done,
     };

@@ -62,7 +62,7 @@ async fn commit(
     let group_id = request.group_id().filter(|id| !id.is_empty()).ok_or(ErrorCode::InvalidGroupId)?;
     let number = broker.coordinators.groups.partition_of(group_id).ok_or(ErrorCode::NotCoordinator)?;
     let verified = broker.partition_by_name(CONSUMER_OFFSETS, number).map_err(|_| ErrorCode::NotCoordinator)?;
-    broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, || holder.clone())?;
+    broker.log_dirs.producers.admit(&broker.node, &verified.log, verification.producer.id, &holder)?;
     let mut guard = verify(&broker, &verification, &verified.log).await?;
     while verification.must_repeat(&verified.log, guard) {
         guard = verify(&broker, &verification, &verified.log).await?;

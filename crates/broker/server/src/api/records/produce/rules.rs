@@ -10,7 +10,7 @@ use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::TopicProduceData;
 use protocol::records::{BatchError, BatchHeader};
 
-use super::{BatchState, transaction};
+use super::{BatchState, first_batch, transaction};
 use crate::Broker;
 use crate::api::Call;
 use crate::coordinators::transactions::verification::Verification;
@@ -58,13 +58,13 @@ impl Rules {
     ) -> Result<BatchState, ErrorCode> {
         let verification = self.verification.as_ref().map_err(|error| *error)?;
         let partition = self.find(broker, topic, index, &records)?;
-        let is_unknown = |it: &BatchHeader| it.has_producer_id() && !partition.log.has_producer(it.producer_id);
+        let is_unknown = |it: &BatchHeader| it.has_producer_id() && !partition.log.knows_sequence(it.producer_id);
         if let Some(header) = BatchHeader::parse(&records).ok().filter(is_unknown) {
-            let peer = &call.peer;
-            if peer.revises_gaps(verification.is_some()) && peer.may_overtake(topic, index, header.base_sequence) {
-                return Err(ErrorCode::OutOfOrderSequenceNumber);
+            broker.log_dirs.producers.admit_new(&broker.node, &partition.log, header.producer_id, &call.holder())?;
+            // The log requires the sequence number 0 in a transaction of version 2.
+            if !(header.is_transactional() && verification.as_ref().is_some_and(|it| it.api.is_v2())) {
+                first_batch::check(broker, call, &partition, &header)?;
             }
-            broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, || call.holder())?;
         }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
         let may_be_deposed = |rules: &replica::Replica| {

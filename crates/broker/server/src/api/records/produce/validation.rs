@@ -9,9 +9,8 @@ use bytes::BytesMut;
 use config::SubjectStrategy;
 use protocol::ErrorCode;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse};
-use protocol::records::{AcceptsId, BatchHeader, SchemaCheck, SchemaFault};
+use protocol::records::{AcceptsId, SchemaCheck, SchemaFault};
 use registry::wire::SchemaId;
-use storage::producers::TransactionalWrite;
 use storage::{AppendError, AppendInfo, Appended};
 
 use super::late_retry::append_or_find;
@@ -40,12 +39,11 @@ impl CatchUp {
     }
 
     /// Returns the next state of a batch with faults.
-    pub(super) fn judge(&mut self, batch: Pending, index: i32, faults: &[SchemaFault], now_ms: i64) -> BatchState {
+    pub(super) fn judge(&mut self, batch: Pending, index: i32, faults: &[SchemaFault]) -> BatchState {
         let response = match self {
             _ if faults.iter().all(|fault| fault.id.is_empty()) => invalid(&batch.partition, index, faults),
             CatchUp::Done(Ok(())) => invalid(&batch.partition, index, faults),
             CatchUp::Done(Err(reason)) => {
-                keep_place(&batch, now_ms);
                 let message = format!("The broker cannot check the schema id of a record. {reason}");
                 PartitionProduceResponse { error_message: Some(message), ..refused(index, UNAVAILABLE) }
             }
@@ -91,17 +89,6 @@ fn belongs(subject: &str, strategy: SubjectStrategy, topic: &str, field: &str) -
         SubjectStrategy::Topic => suffix == Some(field),
         SubjectStrategy::TopicRecord => suffix.is_some(),
         SubjectStrategy::Record => true,
-    }
-}
-
-/// A log accepts any sequence number from a new producer, so its second batch could overtake the retry of this one. The first batch of a
-/// transaction has the same problem, and has taken this step already.
-fn keep_place(Pending { partition, records, .. }: &Pending, now_ms: i64) {
-    if let Some(header) = BatchHeader::parse(records).ok().filter(|it| it.has_producer_id() && !it.is_transactional()) {
-        let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } = header;
-        // Only a known producer can cause an error.
-        let _ =
-            partition.log.begin_verification(TransactionalWrite { producer_id, epoch, sequence, is_v2: false }, now_ms);
     }
 }
 
