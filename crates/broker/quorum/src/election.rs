@@ -22,39 +22,42 @@ pub(crate) fn is_blank(disk: &dyn Disk, dir: &Path) -> Result<bool, QuorumError>
     Ok(load_whole(disk, &dir.join(BLANK))?.is_some())
 }
 
-/// Reads the files from the directory of the log, if any exists.
-pub(crate) fn load(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<ElectionState>, QuorumError> {
-    let state = load_file(disk, dir, is_only_voter)?;
-    Ok(if is_blank(disk, dir)? { Some(ElectionState { is_blank: true, ..state.unwrap_or_default() }) } else { state })
+/// Combines the file and the marker, if any exists.
+pub(crate) fn state(file: Option<&QuorumState>, is_blank: bool) -> Option<ElectionState> {
+    let state = file.map(from_file);
+    if is_blank { Some(ElectionState { is_blank, ..state.unwrap_or_default() }) } else { state }
 }
 
-fn load_file(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<ElectionState>, QuorumError> {
+/// Reads the file from the directory of the log.
+pub(crate) fn load(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<Option<QuorumState>, QuorumError> {
     match quorum_state::load(disk, &dir.join(quorum_state::NAME)) {
         // The only voter never votes for another node, and the log contains the epochs. Any other voter could vote twice.
         Err(error @ FileError::Malformed { .. }) if is_only_voter => {
             tracing::warn!(%error, "ignoring the damaged vote file");
             Ok(None)
         }
-        state => Ok(state?.map(|state| from_file(&state))),
+        state => Ok(state?),
+    }
+}
+
+/// Returns the static voters with which this node has last voted or led. A blank node does neither.
+pub(crate) fn former_voters(file: Option<QuorumState>, is_blank: bool) -> Vec<i32> {
+    match file {
+        Some(QuorumState { version: StateVersion::Voters(voters), .. }) if !is_blank => voters,
+        _ => Vec::new(),
     }
 }
 
 /// Fails if the configured voters of a static quorum lack too many of the stored ones. Both groups could then elect a leader.
-pub(crate) fn refuse_split(disk: &dyn Disk, dir: &Path, configured: &[i32]) -> Result<(), QuorumError> {
-    let path = dir.join(quorum_state::NAME);
-    // `load` has dealt with a damaged file.
-    let Ok(Some(QuorumState { version: StateVersion::Voters(stored), .. })) = quorum_state::load(disk, &path) else {
-        return Ok(());
-    };
-    // A blank node neither votes nor leads.
-    if stored.is_empty() || keeps_enough(&stored, configured) || is_blank(disk, dir)? {
+pub(crate) fn refuse_split(dir: &Path, stored: &[i32], configured: &[i32]) -> Result<(), QuorumError> {
+    if stored.is_empty() || keeps_enough(stored, configured) {
         return Ok(());
     }
     Err(QuorumError::Voters(format!(
         "this node last ran with the voters {stored:?}, but controller.quorum.voters now has {configured:?}. That would split the \
          cluster and lose records. Start the node with its former settings. If the other voters are lost for good, see `yeoul storage \
          recover-quorum --help`. If they have never run, delete {}",
-        path.display()
+        dir.join(quorum_state::NAME).display()
     )))
 }
 

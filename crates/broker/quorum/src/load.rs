@@ -24,6 +24,8 @@ pub(crate) struct Loaded {
     pub(crate) applied: Applied,
     /// What the machine must know of the log.
     pub(crate) log: kraft::Loaded,
+    /// See [`election::former_voters`].
+    pub(crate) former_voters: Vec<i32>,
     /// The first records of the cluster, if it may be new.
     pub(crate) formatted: Vec<MetadataRecord>,
     /// Size of the applied batches after the snapshot.
@@ -72,12 +74,14 @@ pub(crate) fn load(
     let size = whole.read(log, end, |batch| note_batch(&mut shape, batch))?;
     let is_only_voter = is_only_voter(shape.voters.last().map(|(_, voters)| voters));
     let (applied, bytes_since_snapshot) = if is_only_voter { (whole, size) } else { (in_snapshot, 0) };
-    shape.election = election::load(disk, dir, is_only_voter)?;
+    let file = election::load(disk, dir, is_only_voter)?;
+    shape.election = election::state(file.as_ref(), is_blank);
+    let former_voters = election::former_voters(file, is_blank);
     for path in &found.unreadable {
         remove_if_there(disk, path)?;
     }
     let formatted = if applied.is_empty() { formatted_records(disk, log_dir.path(), found)? } else { Vec::new() };
-    Ok(Loaded { applied, log: shape, formatted, bytes_since_snapshot })
+    Ok(Loaded { applied, log: shape, former_voters, formatted, bytes_since_snapshot })
 }
 
 /// Whether a crash interrupted the installation of a fetched snapshot. Any other snapshot is a prefix of the log.

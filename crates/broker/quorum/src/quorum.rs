@@ -84,7 +84,7 @@ async fn open(
         let loaded = load::load(&host, &log_dir, &log, &settings)?;
         let voters = voter_ids(&settings, None);
         if loaded.voters().is_none() && log.log_end_offset() > 0 && voters.contains(&settings.node_id) {
-            election::refuse_split(&*host.disk, log.dir(), &voters)?;
+            election::refuse_split(log.dir(), &loaded.former_voters, &voters)?;
         }
         let has_voters = loaded.log.voters.iter().any(|(offset, _)| *offset < loaded.applied.end_offset);
         let shared = Shared {
