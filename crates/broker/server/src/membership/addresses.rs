@@ -12,9 +12,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs until the node stops.
 pub(crate) async fn warn_while_shared(node: Arc<Node>) {
+    let console = node.config().monitoring.console_listener.clone();
+    let console = console.as_deref();
     let mut published = node.published.clone();
-    while let Ok(current) = published.wait_for(|it| shared(&it.image.cluster, node.id).is_some()).await {
-        if let Some((other_broker, BrokerEndpoint { name, host, port, .. })) = shared(&current.image.cluster, node.id) {
+    while let Ok(current) = published.wait_for(|it| shared(&it.image.cluster, node.id, console).is_some()).await {
+        if let Some((other_broker, BrokerEndpoint { name, host, port, .. })) =
+            shared(&current.image.cluster, node.id, console)
+        {
             tracing::warn!(
                 other_broker,
                 listener = name,
@@ -29,10 +33,10 @@ pub(crate) async fn warn_while_shared(node: Arc<Node>) {
 }
 
 /// Returns another broker and the own endpoint that it advertises too. Clients never get the address of a fenced broker.
-fn shared(cluster: &Cluster, own_id: i32) -> Option<(i32, &BrokerEndpoint)> {
+fn shared<'a>(cluster: &'a Cluster, own_id: i32, console_listener: Option<&str>) -> Option<(i32, &'a BrokerEndpoint)> {
     let own = &cluster.broker(own_id)?.end_points;
-    // The image gives each container this listener, only for the login of its console.
-    let is_private = |it: &BrokerEndpoint| it.name == "CONSOLE" && config::is_loopback(&it.host);
+    // Each machine can have the same local listener for the login of its console.
+    let is_private = |it: &BrokerEndpoint| console_listener == Some(&it.name) && config::is_loopback(&it.host);
     let is_same = |a: &BrokerEndpoint, b: &BrokerEndpoint| {
         a.port == b.port && a.host.eq_ignore_ascii_case(&b.host) && !is_private(a)
     };
@@ -57,7 +61,7 @@ mod tests {
             let record = RegisterBrokerRecord { broker_id, end_points, fenced, ..Default::default() };
             image.apply(&record.into(), &mut Delta::default()).unwrap();
         }
-        let others = [1, 2, 3, 4].map(|id| shared(&image.cluster, id).map(|(other, _)| other));
+        let others = [1, 2, 3, 4].map(|id| shared(&image.cluster, id, None).map(|(other, _)| other));
         assert_eq!(others, [Some(2), Some(1), None, None]);
     }
 }
