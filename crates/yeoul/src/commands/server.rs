@@ -157,11 +157,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     if cfg!(debug_assertions) {
         tracing::info!("this build is not optimized. For real loads and measurements, run `packaging/install`");
     }
-    let properties = properties(args)?;
-    let (config, notices) = read_config(&properties)?;
-    warn_of_utf8(&properties);
-    log_notices(&notices);
-    warn_of_setup(args, &config);
+    let config = checked_config(args)?;
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
@@ -177,17 +173,9 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         let mut signals = StopSignals::listen().map_err(|error| error.to_string())?;
         let health = HealthSocket::open();
         let (server, early_signal) = start(host, config, options(args, loggers), &mut signals).await;
-        let explain = |error| already_running(&error).unwrap_or_else(|| format!("{error}{}", denied_hint(&log_dirs)));
         let server = match server {
             Err(StartError::Interrupted) => return Ok(()),
-            Err(StartError::Directories(error @ VerifyError::NotFormatted(_))) if has_peers => {
-                return Err(format!("{error}{LOST_DISK_HINT}"));
-            }
-            Err(error @ StartError::Storage(StorageError::LostRecords { .. })) if has_peers => {
-                let hint = if error.needs_new_metadata_log() { LOST_METADATA_HINT } else { LOST_RECORDS_HINT };
-                return Err(format!("{error}{hint}"));
-            }
-            started => started.map_err(explain)?,
+            started => started.map_err(|error| explain_start(&error, has_peers, &log_dirs))?,
         };
         log_listeners(&server, is_witness);
         if container::is_inside() {
@@ -196,32 +184,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         if is_standalone && !is_witness && early_signal.is_none() {
             greet(&server, args.environment, &listed(&log_dirs));
         }
-        if let Err(error) = report_ready() {
-            tracing::warn!(%error, "cannot report the state to systemd");
-        }
-        watchdog::start();
-        let stop_signal = async {
-            match early_signal {
-                Some(signal) => signal,
-                None => signals.next().await,
-            }
-        };
-        let failure = tokio::select! {
-            signal = stop_signal => {
-                tracing::info!(signal, "stopping");
-                None
-            }
-            never = health.serve(&server) => match never {},
-            reason = server.failed() => {
-                tracing::info!("stopping");
-                Some(reason)
-            }
-        };
-        let _ = systemd::notify(&[NotifyState::Stopping]);
-        tokio::spawn(signals.explain());
-        let stopped = stop_within(STOP_MAX, server.stop()).await;
-        let stopped = stopped.map_err(|error| format!("the broker did not shut down cleanly: {error}"));
-        failure.map_or(stopped, Err)
+        run_until_stopped(server, health, signals, early_signal).await
     });
     // A thread that is blocked on a disk must not delay the exit.
     runtime.shutdown_timeout(RUNTIME_STOP_MAX);
@@ -229,6 +192,64 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
         default_tier::remove_if_empty(&log_dirs);
     }
     served
+}
+
+/// Reads the settings, and logs their warnings.
+fn checked_config(args: &ServerArgs) -> Result<BrokerConfig, String> {
+    let properties = properties(args)?;
+    let (config, notices) = read_config(&properties)?;
+    warn_of_utf8(&properties);
+    log_notices(&notices);
+    warn_of_setup(args, &config);
+    Ok(config)
+}
+
+fn explain_start(error: &StartError, has_peers: bool, log_dirs: &[PathBuf]) -> String {
+    match error {
+        StartError::Directories(error @ VerifyError::NotFormatted(_)) if has_peers => {
+            format!("{error}{LOST_DISK_HINT}")
+        }
+        StartError::Storage(StorageError::LostRecords { .. }) if has_peers => {
+            let hint = if error.needs_new_metadata_log() { LOST_METADATA_HINT } else { LOST_RECORDS_HINT };
+            format!("{error}{hint}")
+        }
+        _ => already_running(error).unwrap_or_else(|| format!("{error}{}", denied_hint(log_dirs))),
+    }
+}
+
+/// Reports that the node is ready, and stops it after a signal or a failure. `early_signal` has arrived during the start.
+async fn run_until_stopped(
+    server: Server,
+    health: HealthSocket,
+    mut signals: StopSignals,
+    early_signal: Option<&'static str>,
+) -> Result<(), String> {
+    if let Err(error) = report_ready() {
+        tracing::warn!(%error, "cannot report the state to systemd");
+    }
+    watchdog::start();
+    let stop_signal = async {
+        match early_signal {
+            Some(signal) => signal,
+            None => signals.next().await,
+        }
+    };
+    let failure = tokio::select! {
+        signal = stop_signal => {
+            tracing::info!(signal, "stopping");
+            None
+        }
+        never = health.serve(&server) => match never {},
+        reason = server.failed() => {
+            tracing::info!("stopping");
+            Some(reason)
+        }
+    };
+    let _ = systemd::notify(&[NotifyState::Stopping]);
+    tokio::spawn(signals.explain());
+    let stopped = stop_within(STOP_MAX, server.stop()).await;
+    let stopped = stopped.map_err(|error| format!("the broker did not shut down cleanly: {error}"));
+    failure.map_or(stopped, Err)
 }
 
 fn has_peers(config: &BrokerConfig) -> bool {
