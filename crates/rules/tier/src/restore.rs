@@ -2,10 +2,68 @@
 
 use std::ops::Range;
 
-use protocol::messages::{TierEpoch, TierManifest, TierObject};
+use protocol::messages::{TierEpoch, TierManifest, TierObject, TierPiece, TierPointer};
 
-use crate::ManifestName;
-use crate::pieces::epoch_before;
+use crate::pieces::{self, PieceName, epoch_before};
+use crate::{Folder, ManifestName, number_of};
+
+/// More elections than the store can have missed. Clients that outlive the cluster reject lower epochs than they know.
+pub const LEADER_EPOCH_STEP: i32 = 1000;
+
+/// What one listing of a partition offers.
+pub struct Plan {
+    /// The name of the new manifest.
+    pub name: ManifestName,
+    /// The chosen manifest, with the newest known log start offset, high watermark and time.
+    pub manifest: TierManifest,
+    /// The pieces up to the newest intact one.
+    pub pieces: Vec<PieceName>,
+    /// The content of that piece, or an empty one.
+    pub newest_piece: TierPiece,
+    /// The store must have the records up to this offset.
+    pub stored_end: i64,
+}
+
+impl Plan {
+    /// Chooses among the intact manifests. `known` is the pointer in the backup of the metadata.
+    pub fn new(
+        name: ManifestName,
+        known: &TierPointer,
+        manifests: Vec<(ManifestName, TierManifest)>,
+        pieces: Vec<PieceName>,
+        newest_piece: TierPiece,
+        exists: impl Fn(&TierObject) -> bool,
+    ) -> Plan {
+        let newest = pieces::newest(&pieces);
+        let last_leader = newest.map(|it| (it.leader_epoch, &newest_piece.epochs[..]));
+        let chosen = choose_manifest(manifests, last_leader, exists);
+        let (writer_epoch, mut manifest) = chosen.map(|(name, it)| (name.leader_epoch, it)).unwrap_or_default();
+        manifest.log_start_offset = manifest.log_start_offset.max(known.start).max(newest_piece.log_start_offset);
+        manifest.high_watermark = manifest.high_watermark.max(newest_piece.high_watermark);
+        manifest.time_ms = manifest.time_ms.max(newest_piece.time_ms);
+        // An unclean election can have dropped the records in the pieces of a former leader.
+        let pieces_end = newest.filter(|it| it.leader_epoch >= writer_epoch).map_or(0, |it| it.end_offset);
+        let stored_end = end_of(&manifest).max(known.end).max(pieces_end);
+        Plan { name, manifest, pieces, newest_piece, stored_end }
+    }
+}
+
+/// Returns a name whose number and leader epoch are above all of the lost cluster. `keys` is the listing of the folder.
+pub fn next_name<'a>(
+    folder: &Folder,
+    keys: impl Iterator<Item = &'a String> + Clone,
+    known_epoch: i32,
+    random: u64,
+) -> ManifestName {
+    let files = keys.clone().filter_map(|key| folder.file(key));
+    let of_manifests = files.clone().filter_map(ManifestName::parse).map(|it| it.leader_epoch);
+    let of_pieces = keys.filter_map(|key| PieceName::parse(key)).map(|it| it.leader_epoch);
+    ManifestName {
+        number: files.filter_map(number_of).fold(0, u64::max).saturating_add(1),
+        leader_epoch: of_pieces.chain(of_manifests).fold(known_epoch, i32::max).saturating_add(LEADER_EPOCH_STEP),
+        random,
+    }
+}
 
 /// Returns the offset after the last object, or 0.
 pub fn end_of(manifest: &TierManifest) -> i64 {

@@ -5,17 +5,16 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use metadata::Topic;
-use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject, TierPiece, TierPointer};
+use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject, TierPointer};
 use protocol::records::ErasedRecords;
 use storage::files::producer_snapshot;
 use store::{Store, Upload};
-use tier::pieces::{self, PieceName};
-use tier::restore::{choose_manifest, end_of, longest_run};
+use tier::pieces::PieceName;
+use tier::restore::{Plan, longest_run, next_name};
 use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::Restore;
 use super::report::PartitionEnd;
-use super::source::LEADER_EPOCH_STEP;
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
 
 /// A live source deletes pieces and objects during the copy. Each attempt continues with a new listing.
@@ -40,17 +39,6 @@ pub(super) struct Copier<'a> {
     /// The objects that this command has copied, by name.
     copied: BTreeMap<String, TierObject>,
     pub(super) damage: Vec<String>,
-}
-
-/// What one listing offers.
-pub(super) struct Plan {
-    /// The name of the new manifest. Its leader epoch is above all of the lost cluster.
-    pub(super) name: ManifestName,
-    pub(super) manifest: TierManifest,
-    pub(super) pieces: Vec<PieceName>,
-    pub(super) newest_piece: TierPiece,
-    /// The store must have the records up to this offset.
-    stored_end: i64,
 }
 
 pub(super) async fn copy(
@@ -117,32 +105,15 @@ impl Copier<'_> {
     async fn plan(&mut self, listing: &Listing, known: &TierPointer, known_epoch: i32) -> Result<Plan, Fault> {
         let store = &*self.restore.source.store;
         let mut pieces: Vec<_> = listing.keys().filter_map(|key| PieceName::parse(key)).collect();
-        let names: Vec<_> = listing.keys().filter_map(|key| ManifestName::parse(self.from.file(key)?)).collect();
-        let epochs = pieces.iter().map(|it| it.leader_epoch).chain(names.iter().map(|it| it.leader_epoch));
-        let numbers = listing.keys().filter_map(|key| tier::number_of(self.from.file(key)?));
-        let name = ManifestName {
-            number: numbers.fold(0, u64::max).saturating_add(1),
-            leader_epoch: epochs.fold(known_epoch, i32::max).saturating_add(LEADER_EPOCH_STEP),
-            random: self.restore.host.random.next_u64(),
-        };
+        let name = next_name(&self.from, listing.keys(), known_epoch, self.restore.host.random.next_u64());
         let mut manifests = Vec::new();
-        for name in names {
+        for name in listing.keys().filter_map(|key| ManifestName::parse(self.from.file(key)?)) {
             manifests.extend(
                 unless_damaged(load(store, &self.from.key(name)).await, &mut self.damage)?.map(|it| (name, it)),
             );
         }
         let newest_piece = self.newest_piece(&mut pieces).await?;
-        let newest = pieces::newest(&pieces);
-        let last_leader = newest.map(|it| (it.leader_epoch, &newest_piece.epochs[..]));
-        let chosen = choose_manifest(manifests, last_leader, |object| has_object(listing, &self.from, object));
-        let (writer_epoch, mut manifest) = chosen.map(|(name, it)| (name.leader_epoch, it)).unwrap_or_default();
-        manifest.log_start_offset = manifest.log_start_offset.max(known.start).max(newest_piece.log_start_offset);
-        manifest.high_watermark = manifest.high_watermark.max(newest_piece.high_watermark);
-        manifest.time_ms = manifest.time_ms.max(newest_piece.time_ms);
-        // An unclean election can have dropped the records in the pieces of a former leader.
-        let pieces_end = newest.filter(|it| it.leader_epoch >= writer_epoch).map_or(0, |it| it.end_offset);
-        let stored_end = end_of(&manifest).max(known.end).max(pieces_end);
-        Ok(Plan { name, manifest, pieces, newest_piece, stored_end })
+        Ok(Plan::new(name, known, manifests, pieces, newest_piece, |object| has_object(listing, &self.from, object)))
     }
 
     /// Leaves only the copied objects in the manifest.

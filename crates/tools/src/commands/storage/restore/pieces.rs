@@ -8,9 +8,9 @@ use storage::producers::Producers;
 use storage::{AbortedTransaction, ProducerEntry};
 use tier::ObjectBuilder;
 use tier::pieces::{self, PieceName, epoch_before};
-use tier::restore::end_of;
+use tier::restore::{Plan, end_of};
 
-use super::partition::{Copier, NewObject, Plan};
+use super::partition::{Copier, NewObject};
 use crate::commands::storage::objects::{Fault, READS_AHEAD, load, unless_damaged, without};
 
 /// Returns the producers with an open transaction at the end of an object.
@@ -21,7 +21,7 @@ pub(super) fn open_transactions(index: &TierIndex) -> Result<Vec<ProducerEntry>,
     Ok(all.into_iter().filter(|it| it.current_txn_first_offset >= 0).collect())
 }
 
-/// The log after the last object (pure).
+/// The log after the last object (pure). It needs the producer state of `storage`, on which the crate `tier` must not depend.
 struct Tail {
     end: i64,
     producers: Producers,

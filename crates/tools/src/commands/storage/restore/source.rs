@@ -14,6 +14,7 @@ use protocol::messages::{
 };
 use store::Store;
 use tier::backup::{self, BackupName, Subject};
+use tier::restore::LEADER_EPOCH_STEP;
 
 use super::RestoreArgs;
 use super::report::{PartitionEnd, time};
@@ -21,9 +22,6 @@ use crate::commands::storage::objects::{Fault, load, unless_damaged};
 use crate::terminal::failure::Failure;
 use crate::terminal::units::counted;
 use crate::topic_filter::is_internal;
-
-/// More elections than the store can have missed. Clients that outlive the cluster reject lower epochs than they know.
-pub(super) const LEADER_EPOCH_STEP: i32 = 1000;
 
 pub(super) struct Source {
     pub(super) store: Arc<dyn Store>,
