@@ -26,8 +26,9 @@
 //! 4. The destage thread copies batches from the tail to their segment if only the journal has them. Only a start reads the journal.
 //! 5. A [checkpoint](LogDir::checkpoint) flushes the segments, stores the [recovery points](Log::recovery_point), and frees the journal.
 //!    After a crash, [`LogDir::open`] verifies the batches above the recovery points, and replays the journal.
-//! 6. A flushed batch leaves the tail when all tails together exceed `yeoul.tail.bytes.max`. A checkpoint also evicts the batches of
-//!    followers without consumers, and those of quiet logs if there are hundreds.
+//! 6. A flushed batch leaves the tail when all [active readers](Log::note_reader) have passed it, unless the tails are small. It also
+//!    leaves when all tails together exceed `yeoul.tail.bytes.max`. A checkpoint always evicts the batches of followers without consumers,
+//!    and those of quiet logs if there are hundreds.
 //!
 //! `log::offsets` defines the offset that each step advances, and their order.
 //!

@@ -1,8 +1,14 @@
 //! The newest batches of a log in memory. Some of the oldest are already in a segment; the rest are not.
 
+mod block;
+mod readers;
+
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+
+pub(crate) use block::block_of;
+pub(crate) use readers::Readers;
 
 /// A short tail grows by this many batches. Doubling would waste much memory in a broker with thousands of quiet logs.
 const GROWTH_BATCHES: usize = 4;
@@ -38,11 +44,15 @@ pub(crate) struct Tail {
     end_offset: i64,
     /// The size of all batches since the log was opened, without those that were truncated.
     end_position: u64,
+    /// The batches below this offset are in [blocks](block_of).
+    packed_end: i64,
+    /// The batches below this offset have outlasted a checkpoint.
+    aged_end: i64,
 }
 
 impl Tail {
     pub(crate) fn starting_at(end_offset: i64) -> Tail {
-        Tail { batches: VecDeque::new(), destaged: 0, end_offset, end_position: 0 }
+        Tail { end_offset, ..Tail::default() }
     }
 
     /// Returns the log end offset, exclusive.
@@ -126,9 +136,18 @@ impl Tail {
     /// Returns the next batches to write to the segment. They end below `limit`, belong to one segment and have at most `max_bytes`, or are
     /// a single batch.
     pub(crate) fn next_to_destage(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
+        self.run_from(self.destaged, limit, max_bytes)
+    }
+
+    /// Like [`next_to_destage`](Tail::next_to_destage), for the batches that are not in a block yet.
+    pub(crate) fn next_to_pack(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
+        self.run_from(self.index_of(self.packed_end), limit, max_bytes)
+    }
+
+    fn run_from(&self, index: usize, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
         let mut run = Vec::new();
         let mut bytes = 0;
-        for batch in self.batches.range(self.destaged..) {
+        for batch in self.batches.range(index..) {
             bytes += batch.bytes.len();
             let fits = run.is_empty() || (bytes <= max_bytes && !batch.rolls);
             if batch.last_offset >= limit || !fits {
@@ -142,6 +161,20 @@ impl Tail {
     /// Marks the next `count` batches as written to a segment.
     pub(crate) fn note_destaged(&mut self, count: usize) {
         self.destaged += count;
+    }
+
+    /// Replaces the batches of a run with their copies in `block`. Stops if an eviction or a truncation has overtaken the copy.
+    pub(crate) fn note_packed(&mut self, run: &[TailBatch], mut block: Bytes) {
+        let pairs = self.batches.range_mut(self.index_of(self.packed_end)..).zip(run);
+        for (batch, _) in pairs.take_while(|(batch, copied)| std::ptr::eq(&*batch.bytes, &*copied.bytes)) {
+            batch.bytes = block.split_to(batch.bytes.len());
+            self.packed_end = batch.last_offset + 1;
+        }
+    }
+
+    /// Stores the flushed end at a checkpoint, and returns the previous one.
+    pub(crate) fn replace_aged_end(&mut self, offset: i64) -> i64 {
+        std::mem::replace(&mut self.aged_end, offset)
     }
 
     /// Evicts batches below `offset` that are in a segment. Returns the freed memory.
@@ -163,7 +196,7 @@ impl Tail {
 
     /// Removes all batches but keeps the end offset. Returns the freed memory.
     pub(crate) fn clear(&mut self) -> usize {
-        self.destaged = 0;
+        (self.destaged, self.packed_end) = (0, 0);
         std::mem::take(&mut self.batches).iter().map(TailBatch::cost).sum()
     }
 
@@ -176,6 +209,7 @@ impl Tail {
     pub(crate) fn truncate(&mut self, end_offset: i64) -> usize {
         let index = self.index_of(end_offset);
         self.destaged = self.destaged.min(index);
+        self.packed_end = self.packed_end.min(end_offset);
         self.end_offset = end_offset;
         self.end_position -= self.since(end_offset).map(|batch| batch.bytes.len() as u64).sum::<u64>();
         self.batches.drain(index..).map(|batch| batch.cost()).sum()
@@ -244,6 +278,19 @@ mod tests {
         assert_eq!([13, 14, 18].map(|offset| tail.bytes_before(offset)), [None, Some(20), Some(40)]);
         tail.truncate(16);
         assert_eq!(tail.bytes_before(16), Some(30));
+    }
+
+    #[test]
+    fn a_block_does_not_restore_truncated_batches() {
+        let mut tail = tail();
+        let run = tail.next_to_pack(14, 100);
+        let block = block_of(&run);
+        tail.truncate(12);
+        tail.push(TailBatch { bytes: Bytes::from(vec![99; 10]), ..batch(12, 2, false) });
+        tail.note_packed(&run, block.clone());
+        let read = tail.read(10, 14, 100, false);
+        assert_eq!((firsts(&read), read[0].as_ptr()), (vec![10, 99], block.as_ptr()));
+        assert_eq!(tail.next_to_pack(14, 100).len(), 1);
     }
 
     #[test]

@@ -123,6 +123,8 @@ pub struct LogReading {
     pub extent: LogExtent,
     /// The first offset in memory.
     pub memory_offset: i64,
+    /// Whether the log had fetches in the last minute, and all found their records in memory.
+    pub is_read_from_memory: bool,
     /// The counters.
     pub counters: Counters,
 }

@@ -191,6 +191,9 @@ pub struct Partition {
     /// The first offset in the leader's memory.
     #[serde(skip)]
     pub(crate) memory_offset: i64,
+    /// Whether all recent fetches found their records in the leader's memory.
+    #[serde(skip)]
+    pub(crate) is_read_from_memory: bool,
 }
 
 impl Partition {

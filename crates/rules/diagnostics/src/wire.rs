@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 8;
+const VERSION: u8 = 9;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -282,7 +282,7 @@ structures! {
     DiskReading { path, state, partitions, space, largest_topics }
     TopicReading { id, retention, logs }
     Retention { ms, bytes, compacted }
-    LogReading { partition, extent, memory_offset, counters }
+    LogReading { partition, extent, memory_offset, is_read_from_memory, counters }
     LogExtent { first_offset, next_offset, size_bytes, tier, last_append_ms, in_memory_since_ms }
     TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }

@@ -3,6 +3,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use config::keys::broker::YEOUL_JOURNAL_BYTES_MAX;
 use config::{BrokerConfig, CompressionType, Overrides, TimestampType, TopicConfig};
 use protocol::compression::{Compression, Compressor};
 use storage::{CleanerSettings, CompactionRules, DestageMode, LogConfig, LogDirOptions, RetentionRules};
@@ -55,10 +56,11 @@ pub(crate) fn of_directory(
 ) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
+    let journal_share = if broker.values().is_set(YEOUL_JOURNAL_BYTES_MAX) { u64::MAX } else { memory.journal_bytes };
     // Retention starts only when the topic's own settings are known.
     let default = LogConfig { retention: RetentionRules::KEEP, ..of(&TopicConfig::resolve(broker, &Overrides::new())) };
     LogDirOptions {
-        journal_bytes_max: broker.logs.journal_bytes_max,
+        journal_bytes_max: broker.logs.journal_bytes_max.min(journal_share),
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
         queue_bytes_max: memory.journal_queue_bytes,
         destage,
@@ -180,6 +182,18 @@ mod tests {
         assert_eq!(["false", "true"].map(deletes), [true, false]);
         let ms = |local| rules([("retention.ms", "5"), ("local.retention.ms", local)]).ms;
         assert_eq!(["3", "9", "-1"].map(ms), [3, 5, 5].map(Some));
+    }
+
+    #[test]
+    fn a_small_machine_has_a_small_journal_by_default() {
+        let journal = |broker: &BrokerConfig, memory| {
+            of_directory(broker, DestageMode::default(), &LogDirOptions::default(), MemoryShares::of(memory))
+                .journal_bytes_max
+        };
+        assert_eq!([256 << 20, 16 << 30].map(|memory| journal(&broker(), memory)), [64 << 20, 256 << 20]);
+        let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
+        properties.set("yeoul.journal.bytes.max", "100000000");
+        assert_eq!(journal(&BrokerConfig::new(&properties).unwrap().0, 256 << 20), 100_000_000);
     }
 
     #[test]

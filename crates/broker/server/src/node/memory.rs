@@ -17,6 +17,8 @@ const CONNECTION_SHARE: u64 = 32 * 1024;
 pub(crate) struct MemoryShares {
     /// The tails of all log directories together.
     pub(crate) tail_bytes: u64,
+    /// The journal of a log directory. Its records stay in the tails until their segments are flushed, also beyond `tail_bytes`.
+    pub(crate) journal_bytes: u64,
     /// Records that wait for the journal of a log directory.
     pub(crate) journal_queue_bytes: usize,
     /// Requests that are being received or handled.
@@ -45,6 +47,7 @@ impl MemoryShares {
         };
         MemoryShares {
             tail_bytes: (memory_bytes / 8).max(4 * MIB),
+            journal_bytes: (memory_bytes / 4).max(16 * MIB),
             journal_queue_bytes: share(16, 4, 32),
             request_bytes: share(8, 8, 256),
             result_bytes: share(16, 8, 256),
@@ -87,6 +90,7 @@ mod tests {
         for memory in [128, 256, 512, 4096, 65_536] {
             let MemoryShares {
                 tail_bytes,
+                journal_bytes,
                 journal_queue_bytes,
                 request_bytes,
                 result_bytes,
@@ -101,6 +105,7 @@ mod tests {
                 [journal_queue_bytes, request_bytes, result_bytes, response_bytes, cold_read_bytes, compaction_bytes];
             let sum = tail_bytes + parts.iter().sum::<usize>() as u64;
             assert!(sum <= memory * MIB * 5 / 8, "{memory} MiB: {sum}");
+            assert!(journal_bytes >= request_bytes as u64 + 2 * MIB, "{memory} MiB: each request fits the journal");
             let optional = (tier_bytes * 3 / 2 + registry_bytes) as u64;
             assert!(sum + optional <= memory * MIB * 3 / 4, "{memory} MiB with a tier and a registry");
         }

@@ -1,7 +1,7 @@
-//! The times and the keys of a log's messages, for monitoring. Nothing here takes the writer's lock or leaves a file open.
+//! The times and the keys of a log's messages, for monitoring. Nothing here takes the writer's lock.
 
 use bytes::Bytes;
-use protocol::records::{BatchHeader, HEADER_BYTES, TimestampType, records};
+use protocol::records::{BatchHeader, Batches, HEADER_BYTES, TimestampType, records};
 
 use super::{Log, ReadLimit, ReadRequest, SliceData};
 
@@ -79,14 +79,21 @@ impl Log {
         }
     }
 
-    /// Returns the keys of the messages before an offset, in the order of their batches from new to old. Reads only from memory, and
-    /// decodes at most a few megabytes.
+    /// Returns the keys of the messages before an offset, in the order of their batches from new to old. Decodes at most a few
+    /// megabytes. Can block on a single read from disk, which omits the newest messages if they are large.
     pub fn keys_before(&self, mut offset: i64, count_max: usize) -> Vec<Option<Bytes>> {
         let (mut keys, mut bytes_left) = (Vec::new(), 2 * DECODED_BYTES_MAX);
+        let mut stored = None;
         while keys.len() < count_max
-            && let Some(last) = offset.checked_sub(1).filter(|last| !self.is_below_tail(*last))
-            && let Some(SliceData::Memory(batches)) = self.batch_at(last)
-            && let Some(batch) = batches.first()
+            && let Some(last) = offset.checked_sub(1)
+            && let Some(batch) = &if self.is_below_tail(last) {
+                stored
+                    .get_or_insert_with(|| self.batches_before(offset, count_max - keys.len()))
+                    .as_mut()
+                    .and_then(Vec::pop)
+            } else {
+                self.batch_at(last).and_then(|data| start_of(&data, data.len()))
+            }
             && let Some(header) = BatchHeader::parse(batch).ok().filter(|header| header.base_offset <= last)
             && let Ok(decoded) = records(batch, bytes_left)
         {
@@ -101,6 +108,16 @@ impl Log {
             (offset, bytes_left) = (header.base_offset, bytes_left.saturating_sub(batch.len()));
         }
         keys
+    }
+
+    /// Returns the batches of the `count` offsets before `end`, as far as they fit into one read.
+    fn batches_before(&self, end: i64, count: usize) -> Option<Vec<Bytes>> {
+        let offset = end.saturating_sub_unsigned(count as u64).max(self.log_start_offset());
+        let request =
+            ReadRequest { offset, max_bytes: DECODED_BYTES_MAX, min_one_batch: false, up_to: ReadLimit::HighWatermark };
+        let run = self.load(self.read(request).ok()?.data).ok()??;
+        let batches = Batches::new(&run).map_while(Result::ok).take_while(|(header, _)| header.base_offset < end);
+        Some(batches.map(|(_, batch)| run.slice_ref(batch)).collect())
     }
 
     /// A consumer with `read_committed` never gets an aborted batch, so it may never commit an offset behind that batch.

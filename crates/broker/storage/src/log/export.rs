@@ -189,6 +189,7 @@ impl Export {
         let request =
             ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::HighWatermark };
         log.check_whole(offset)?;
+        log.note_reader("export", offset);
         match log.read_visible(&request, self.offsets.end)? {
             SliceData::File { file, position, len, .. } => {
                 read_aligned(&*file, position, len).map_err(|source| StorageError::io(log.dir(), source))

@@ -28,6 +28,7 @@ mod position;
 mod producer_files;
 mod read;
 mod rebuild;
+mod release;
 mod repair;
 mod replay;
 mod request;
@@ -39,6 +40,7 @@ mod roll;
 mod route;
 mod segment_list;
 mod segment_write;
+mod sharing;
 mod space_ahead;
 mod start;
 mod status;
@@ -82,7 +84,7 @@ use crate::journal::{Lsn, Owner};
 use crate::log_dir::Context;
 use crate::producers::{Origin, Producers};
 use crate::segment::PartitionDir;
-use crate::tail::Tail;
+use crate::tail::{Readers, Tail};
 use crate::{StorageError, TopicIdPartition};
 use aborted::RecentlyAborted;
 use backlog::Backlog;
@@ -115,7 +117,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// | `tail` | the newest batches, and the log end offset | while pointers to batches are added or cloned |
 /// | `segments` | the list of segments | during a search or a change of the list |
 /// | `truncations`, in `offsets` | which appends were lost | while ends fall, or the outcome of an append is determined |
-/// | `aborted`, `watchers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
+/// | `aborted`, `watchers`, `readers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
 ///
 /// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change under it: after a failed
 /// search, at a gap, or without a transaction index.
@@ -135,6 +137,7 @@ pub struct Log {
     offsets: LogOffsets,
     aborted: RecentlyAborted,
     watchers: Watchers,
+    readers: Mutex<Readers>,
 
     status: Status,
     backlog: Backlog,
@@ -213,7 +216,7 @@ impl Log {
         let end = self.high_watermark();
         if !self.offsets.note_announced(end) {
             if end < self.acknowledged_end() {
-                // Followers wait for these records.
+                // The replica waits for this flush, and followers wait for unshared records.
                 self.queue_watchers();
             }
             return;
@@ -326,7 +329,13 @@ impl Log {
     /// Registers a callback for changes of the high watermark and the acknowledged end, until the returned handle is dropped. To miss no
     /// change, register before reading. Any thread can call the callback, also without a change, and it must not block.
     pub fn watch(self: &Arc<Self>, callback: Arc<dyn Fn() + Send + Sync>) -> Watch {
-        Watch { id: self.watchers.add(callback), log: self.clone() }
+        self.watch_up_to(ReadLimit::HighWatermark, callback)
+    }
+
+    /// Like [`watch`](Log::watch), for a reader with this limit. Each [shared](Log::share_unflushed) append calls the callbacks of
+    /// followers too, on its own thread.
+    pub fn watch_up_to(self: &Arc<Self>, up_to: ReadLimit, callback: Arc<dyn Fn() + Send + Sync>) -> Watch {
+        Watch { id: self.watchers.add(up_to == ReadLimit::Shared, callback), log: self.clone() }
     }
 
     fn check_usable(&self) -> Result<(), StorageError> {

@@ -497,6 +497,7 @@ impl Log {
             offsets,
             aborted,
             watchers: Watchers::default(),
+            readers: Mutex::default(),
             status: Status::default(),
             backlog: Backlog::default(),
             counts: Counts::default(),

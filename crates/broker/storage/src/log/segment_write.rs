@@ -27,6 +27,7 @@ impl Log {
         }
         let continues = self.end_segment_write(written.is_err());
         self.context.announcer.announce();
+        self.release_passed();
         continues
     }
 

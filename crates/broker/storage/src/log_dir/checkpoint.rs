@@ -42,6 +42,9 @@ impl Context {
         }
         self.budget.evict();
         self.announcer.announce();
+        if self.budget.must_release() {
+            self.budget.release(self.all_logs());
+        }
         done
     }
 
@@ -148,6 +151,7 @@ fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>, is_one_of_many:
 /// Evicts flushed batches that are not worth their memory. This cannot wait for the budget, because a checkpoint of thousands of logs takes
 /// many seconds.
 fn evict_unneeded(log: &Log, is_one_of_many: bool) {
+    log.release_passed();
     if log.is_follower() && !log.has_consumers() {
         log.evict_below(log.recovery_point());
     } else if is_one_of_many && log.is_tail_smaller_than(QUIET_TAIL_BYTES) {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -80,17 +80,27 @@ impl Context {
     }
 }
 
+/// Tails up to this total size stay in memory without a reader, for consumers that start a moment later.
+const SMALL_TAILS_BYTES: usize = 32 * 1024 * 1024;
+
 /// The memory budget of all tails together.
 pub(crate) struct Budget {
     used_bytes: AtomicUsize,
     bytes_max: usize,
+    /// A log has released batches since the last checkpoint. All logs must follow, because they share frames.
+    is_releasing: AtomicBool,
     /// Batches that can be evicted, as a log and an end offset, from the oldest on.
     evictable: Mutex<VecDeque<(Weak<Log>, i64)>>,
 }
 
 impl Budget {
     pub(super) fn new(bytes_max: usize) -> Budget {
-        Budget { used_bytes: AtomicUsize::new(0), bytes_max, evictable: Mutex::default() }
+        Budget {
+            used_bytes: AtomicUsize::new(0),
+            bytes_max,
+            is_releasing: AtomicBool::new(false),
+            evictable: Mutex::default(),
+        }
     }
 
     pub(crate) fn take(&self, bytes: usize) {
@@ -108,6 +118,30 @@ impl Budget {
 
     pub(crate) fn is_exceeded(&self) -> bool {
         self.used_bytes.load(Ordering::Acquire) > self.bytes_max
+    }
+
+    fn exceeds_small_size(&self, factor: usize) -> bool {
+        self.used_bytes.load(Ordering::Acquire) > factor * SMALL_TAILS_BYTES.min(self.bytes_max / 4)
+    }
+
+    /// Whether the logs must release the batches that no reader needs. Stays true until the end of the next checkpoint.
+    pub(crate) fn must_release(&self) -> bool {
+        let is_large = self.exceeds_small_size(1);
+        self.is_releasing.fetch_or(is_large, Ordering::AcqRel) || is_large
+    }
+
+    /// Releases the batches that no reader needs, and packs the other flushed batches.
+    pub(super) fn release(&self, mut logs: Vec<Arc<Log>>) {
+        logs.retain(|log| log.awaits_readers());
+        logs.iter().for_each(|log| log.release_passed());
+        self.is_releasing.store(false, Ordering::Release);
+        let is_urgent = self.exceeds_small_size(2);
+        logs.iter().for_each(|log| log.pack_tail(is_urgent));
+        self.evictable.lock().retain(|(log, below)| log.upgrade().is_some_and(|log| !log.is_below_tail(below - 1)));
+        // Readers also advance or leave after the last append, so a further checkpoint must follow.
+        if let Some(log) = logs.iter().find(|log| log.awaits_readers()).filter(|_| self.exceeds_small_size(1)) {
+            log.mark_dirty();
+        }
     }
 
     /// Marks the batches of a log below an offset as evictable, because they are on disk in its segments.

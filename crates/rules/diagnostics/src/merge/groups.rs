@@ -208,7 +208,10 @@ fn draft_partition(
         start_offset: claim.share.and_then(|share| share.start_offset),
         is_unanswered: claim.share.is_some_and(|share| share.start_offset.is_none()),
         committed_ms: claim.commit.filter(|_| claim.share.is_none()).map(|commit| commit.at_ms),
-        reads_from_disk: position.map(|position| position < partition.memory_offset),
+        // A member fetches ahead of its commits, and the leader releases the records in between.
+        reads_from_disk: position.map(|position| {
+            position < partition.memory_offset && !(claim.member.is_some() && partition.is_read_from_memory)
+        }),
         member: claim.member,
         pace: pace.map(|(pace, _)| pace),
         position: position.unwrap_or(-1),

@@ -42,10 +42,11 @@ pub(super) fn questions(groups: &[DraftGroup], topics: &[Arc<Topic>]) -> BTreeMa
             let Some(leader) = topic.partition(read.partition).and_then(|partition| partition.leader) else { continue };
             let before = || earlier_read(draft.before.as_deref(), topic)?.partition(read.partition);
             let was_known = || before().is_some_and(|before| before.lookup != Lookup::Skipped);
+            let is_cold = topic.partition(read.partition).is_some_and(|it| read.position < it.memory_offset);
             by_leader.entry(leader).or_default().push(Question {
                 position: Position { topic_id: topic.id, partition: read.partition, offset: read.position },
                 place: [group_index, topic_index, index],
-                priority: if read.reads_from_disk == Some(true) { (rank + 1, was_known()) } else { (0, false) },
+                priority: if is_cold { (rank + 1, was_known()) } else { (0, false) },
             });
         }
     }

@@ -125,7 +125,8 @@ fn merge_partition(
             (baseline.and_then(|baseline| rates(baseline, log.counters, seconds)).or(earlier), Some(log.counters))
         }
     };
-    Partition { log: Some(log.extent), traffic, baseline, memory_offset: log.memory_offset, ..unreported }
+    let (memory_offset, is_read_from_memory) = (log.memory_offset, log.is_read_from_memory);
+    Partition { log: Some(log.extent), traffic, baseline, memory_offset, is_read_from_memory, ..unreported }
 }
 
 /// Returns `None` if a counter began again, as it does when a replica moves to another log directory.

@@ -106,6 +106,7 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
     let log_dirs: Vec<_> = directories.iter().map(|directory| directory.online().map(|opened| &opened.dir)).collect();
     let mut disks: Vec<_> = directories.iter().map(|directory| read_disk(broker, directory)).collect();
     let mut topics = Vec::new();
+    let now_seconds = broker.node.host.clock.monotonic().as_secs();
     let uploads = broker.partitions.tier.status().into_iter();
     let waiting =
         BTreeMap::from_iter(uploads.filter_map(|it| Some(((it.topic_id, it.partition), it.waiting_since_ms?))));
@@ -123,7 +124,7 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
                 }
             }
             let waiting_since_ms = waiting.get(&(id, replica.log.id().partition)).copied();
-            logs.extend(replica.leads.then(|| read_log(replica, size_bytes, waiting_since_ms)));
+            logs.extend(replica.leads.then(|| read_log(replica, size_bytes, waiting_since_ms, now_seconds)));
         }
         if !logs.is_empty() {
             topics.push(TopicReading { id, retention: retention(&replicas[0].log), logs });
@@ -143,10 +144,11 @@ fn bytes_from(log: &Log, size_bytes: u64, offset: i64) -> u64 {
     (size_bytes as f64 * share.clamp(0.0, 1.0)) as u64
 }
 
-fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>) -> LogReading {
+fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>, now_seconds: u64) -> LogReading {
     let tiered = led.tier().map(|tier| (tier.pointer.bytes.unsigned_abs(), tier.pointer.end));
     let (log, counts) = (&led.log, led.counts());
     let (memory_offset, in_memory_since_ms) = log.memory_start();
+    let reads = led.meter.reads_so_far().map(|reads| reads.recent(now_seconds)).unwrap_or_default();
     LogReading {
         partition: log.id().partition,
         extent: LogExtent {
@@ -158,6 +160,7 @@ fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>) ->
             in_memory_since_ms,
         },
         memory_offset,
+        is_read_from_memory: reads.tail_bytes > 0 && reads.page_cache_bytes + reads.disk_bytes == 0,
         counters: Counters {
             messages: counts.records_in,
             produced_bytes: counts.bytes_in,

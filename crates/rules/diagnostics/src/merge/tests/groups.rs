@@ -310,6 +310,16 @@ fn a_lag_without_a_lookup_is_estimated() {
 }
 
 #[test]
+fn a_member_reads_from_memory_although_its_committed_offset_has_left_the_memory() {
+    let mut cluster = Cluster::new().with_topic("a", &[1]);
+    cluster = cluster.with_group("active", "a", &[("c", 3, 1)]).with_group("empty", "a", &[("", 3, 0)]);
+    let log = &mut cluster.partition("a", 0).log;
+    (log.memory_offset, log.is_read_from_memory) = (i64::MAX, true);
+    let sample = cluster.sample();
+    assert_eq!([0, 1].map(|group| sample.groups[group].topics[0].reads_from_disk()), [Some(false), Some(true)]);
+}
+
+#[test]
 fn the_worst_partition_of_each_group_is_read_from_disk_first() {
     let mut cluster = Cluster::new().with_topic("a", &[1, 1]);
     cluster =
