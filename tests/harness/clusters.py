@@ -97,7 +97,10 @@ class Node(Broker):
         return storage, [*self.wrapper, *server]
 
     def pause(self):
-        """Sends SIGSTOP and waits for its effect, because threads on a busy machine can continue for a moment."""
+        """Sends SIGSTOP and waits for its effect, because threads on a busy machine can continue for a moment.
+
+        Yeoul fences a paused broker after about 2 s, unless the cluster sets `broker.session.timeout.ms`.
+        """
         self.process.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         self.is_paused = True

@@ -157,7 +157,7 @@ def run(suite):
     checks = [a_controller_has_only_a_note, each_broker_shows_all_changes_once, only_a_broker_can_name_a_viewer,
               a_remote_request_has_the_permissions_of_its_viewer, the_console_reaches_the_leader_on_another_broker, a_silent_broker_is_named]
     with tempfile.TemporaryDirectory(prefix="yeoul-console-cluster-") as home:
-        cluster = Cluster(f"{home}/own", (CONTROLLER, BROKER, BROKER), ["yeoul"] * 3, {"broker.heartbeat.interval.ms": 100})
+        cluster = Cluster(f"{home}/own", (CONTROLLER, BROKER, BROKER), ["yeoul"] * 3, {"broker.heartbeat.interval.ms": 100, "broker.session.timeout.ms": 9_000})
         for node in cluster.nodes:
             add_console(add_logins(node, node.roles)).extra["yeoul.audit.file"] = node.home / "audit.log"
         with cluster:

@@ -92,7 +92,8 @@ def two_of_three_nodes_fail(home, fail, recover):
 
 
 def clients_work_without_controllers(home):
-    with with_consoles(home, (BROKER,) * 2 + (CONTROLLER,) * 3) as cluster:
+    # With an explicit session, the last broker does not count as isolated before the report.
+    with with_consoles(home, (BROKER,) * 2 + (CONTROLLER,) * 3, **{"broker.session.timeout.ms": 9_000}) as cluster:
         cluster.create_topic("orders", [[1, 2]])
         cluster[5].kill()
         report_with(cluster[1], "controller_down")

@@ -137,7 +137,9 @@ def parked_partition_is_checked_again(broker, admin):
         session_id = alice.succeed("Fetch", 12, fetch("quiet", session_epoch=0))["session_id"]
         for epoch in range(1, IDLE_FETCHES):
             alice.succeed("Fetch", 12, fetch(session_id=session_id, session_epoch=epoch))
+            alice.succeed("Fetch", 12, fetch("quiet"))
         admin.set_acls()
+        expect(alice.ask("Fetch", 12, fetch("quiet")), TOPIC_DENIED)
         expect(alice.ask("Fetch", 12, fetch(session_id=session_id, session_epoch=IDLE_FETCHES)), TOPIC_DENIED)
 
 
@@ -349,7 +351,7 @@ def run_on_a_broker(suite, home):
 def run(suite):
     with tempfile.TemporaryDirectory() as home:
         run_on_a_broker(suite, Path(home) / "single")
-        cluster = Cluster(Path(home) / "cluster", (CONTROLLER, BROKER, BROKER))
+        cluster = Cluster(Path(home) / "cluster", (CONTROLLER, BROKER, BROKER), properties={"broker.session.timeout.ms": 9_000})
         for node in cluster.nodes:
             add_logins(node, node.roles)
         with cluster:

@@ -31,7 +31,7 @@ use crate::shared::{Phase, Shared};
 use crate::snapshots::SnapshotRules;
 use crate::voter_changes::describe_voters;
 use crate::wire::Reply;
-use crate::{Leadership, MetadataListener, QuorumError, VoterStatus, election};
+use crate::{Address, Leadership, MetadataListener, QuorumError, VoterStatus, election};
 
 /// The token of requests that this node sends to itself. Nobody waits for their responses.
 const OWN_REQUEST: Token = Token(0);
@@ -194,6 +194,10 @@ impl Driver {
             tracing::error!("the active controller resigns, because its disk hangs");
             self.input(Input::Resign);
         }
+        let silent_leader = *self.shared.silent_leader.lock();
+        if silent_leader != self.machine.silent_leader() {
+            self.input(Input::SilentLeader(silent_leader));
+        }
         // Frequent changes must not delay the timeouts.
         if tick_ms.is_some_and(|at_ms| self.uptime_ms() >= at_ms) {
             self.input(Input::Tick);
@@ -240,8 +244,8 @@ impl Driver {
         match effect {
             Effect::PersistState(state) => self.persist(state).await?,
             Effect::Send(id, destination, request) => match self.addresses.of(&self.machine, destination) {
-                Some(address) => self.peers.send(id, address, request),
-                None => self.input(Input::Answered(id, None)),
+                Some(address) if !self.is_silent(&address) => self.peers.send(id, address, request),
+                _ => self.input(Input::Answered(id, None)),
             },
             Effect::Respond(token, response, read) => self.respond(token, response, read).await?,
             Effect::Append { base_offset, epoch, content } => self.write_own(base_offset, epoch, &content)?,
@@ -259,6 +263,13 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    /// Compares addresses, because the silent leader is usually a bootstrap server too.
+    fn is_silent(&self, address: &Address) -> bool {
+        let silent =
+            self.machine.silent_leader().and_then(|id| self.addresses.of(&self.machine, Destination::Node(id)));
+        silent.as_ref() == Some(address)
     }
 
     /// Writes `quorum-state`. The only voter does not wait for it, because its first batch of the epoch contains the epoch.

@@ -102,6 +102,7 @@ async fn open(
             pending: Mutex::new(PendingChanges::default()),
             has_changes: Notify::new(),
             must_resign: AtomicBool::new(false),
+            silent_leader: Mutex::new(None),
             skips_handover: AtomicBool::new(false),
         };
         Ok((shared, loaded))
@@ -276,6 +277,16 @@ impl Quorum {
     pub fn resign(&self) {
         self.shared.must_resign.store(true, Ordering::Release);
         self.shared.has_changes.notify_one();
+    }
+
+    /// Treats a leader like a process that has ended, until a call with `None`. A voter asks for pre-votes, and an observer asks other
+    /// nodes for the successor. The leader stays while a majority hears from it.
+    pub fn set_silent_leader(&self, leader_id: Option<i32>) {
+        // Without a backoff, a request that fails at once would repeat without end.
+        let leader_id = leader_id.filter(|_| self.shared.settings.retry_backoff_ms > 0);
+        if std::mem::replace(&mut *self.shared.silent_leader.lock(), leader_id) != leader_id {
+            self.shared.has_changes.notify_one();
+        }
     }
 
     /// The newest epoch that this node knows.

@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) has_changes: Notify,
     /// Whether this node must resign if it leads.
     pub(crate) must_resign: AtomicBool,
+    /// The leader for which this node must not wait.
+    pub(crate) silent_leader: Mutex<Option<i32>>,
     /// Whether a stopping leader must not wait for the other voters.
     pub(crate) skips_handover: AtomicBool,
 }

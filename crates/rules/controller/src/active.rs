@@ -189,7 +189,7 @@ impl ActiveController {
         self.sessions.connection_closed(connection_id, now_ms);
     }
 
-    /// Ends the session of a broker whose process is known to be dead. The next tick fences the broker.
+    /// Ends the session of a broker whose process is known to be dead or silent. The next tick fences the broker.
     pub fn broker_died(&mut self, broker_id: i32) {
         self.sessions.end(broker_id);
     }

@@ -43,6 +43,8 @@ pub enum Input {
     SnapshotInstalled(OffsetAndEpoch, Option<VoterSet>),
     /// Resign, because this node stops or can no longer lead.
     Resign,
+    /// This leader has not answered the shell for a while. `None` ends the report. Until then, the shell fails requests to it at once.
+    SilentLeader(Option<i32>),
 }
 
 /// An action of the shell.

@@ -9,7 +9,7 @@ use crate::snapshots::SnapshotFetch;
 use crate::{Destination, Effect, OffsetAndEpoch, Violation};
 
 /// After this number of failed requests in a row, the leader's process has probably ended: it closed a connection and refused the next one.
-const FAILURES_MAX: u8 = 2;
+pub(crate) const FAILURES_MAX: u8 = 2;
 /// The time in which the other voters notice the end of the leader too. Until then, they reject pre-votes.
 const SUSPICION_MS: u64 = 50;
 /// The voters start their elections one after the other, at this interval, so that they do not split the votes.
@@ -154,13 +154,19 @@ impl Machine {
 
     /// Shortens the fetch timeout if a working leader seems dead. An error is harmless, because the other followers then reject the pre-vote.
     pub(crate) fn request_to_leader_failed(&mut self) {
-        let ids = self.voters.latest().iter().map(|voter| voter.key.id);
-        let place = ids.filter(|id| Some(*id) != self.election.leader_id).position(|id| id == self.key().id);
-        let (Role::Follower(follower), Some(place)) = (&mut self.role, place) else { return };
+        let turn_ms = self.turn_after_ms(self.election.leader_id);
+        let (Role::Follower(follower), Some(turn_ms)) = (&mut self.role, turn_ms) else { return };
         follower.failures = follower.failures.saturating_add(1);
         if follower.has_fetched && follower.failures == FAILURES_MAX {
-            follower.fetch_ms = follower.fetch_ms.min(self.now_ms + SUSPICION_MS + SUCCESSION_MS * place as u64);
+            follower.fetch_ms = follower.fetch_ms.min(turn_ms);
         }
+    }
+
+    /// When this node starts an election without a leader. `None` for an observer.
+    pub(crate) fn turn_after_ms(&self, leader_id: Option<i32>) -> Option<u64> {
+        let ids = self.voters.latest().iter().map(|voter| voter.key.id);
+        let place = ids.filter(|id| Some(*id) != leader_id).position(|id| id == self.key().id)?;
+        Some(self.now_ms + SUSPICION_MS + SUCCESSION_MS * place as u64)
     }
 
     /// Appends the batches that continue the log. Returns false if the first one does not.

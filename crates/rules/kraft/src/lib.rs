@@ -14,6 +14,7 @@
 //! | [`SnapshotCreated`](Input::SnapshotCreated), [`LogStartRaised`](Input::LogStartRaised) | this node wrote a snapshot, or deleted the records before it |
 //! | [`SnapshotInstalled`](Input::SnapshotInstalled) | a fetched snapshot has replaced the log |
 //! | [`Resign`](Input::Resign) | this node stops, or can no longer lead |
+//! | [`SilentLeader`](Input::SilentLeader) | the shell has found that the leader answers nothing |
 //!
 //! | effect | action of the shell |
 //! |---|---|
@@ -61,7 +62,8 @@
 //! - A node asks the voters in its log for the leader, in addition to its bootstrap servers.
 //! - A leader that is no longer a voter resigns even if the request to remove it has timed out.
 //! - A follower grants pre-votes as soon as its leader has resigned, as KAFKA-20895 proposes.
-//! - A voter does not wait for its fetch timeout after two requests to its leader have failed in a row.
+//! - A voter does not wait for its fetch timeout after two requests to its leader have failed in a row, or if the shell reports
+//!   a silent leader. After that report, it also repeats rejected pre-votes and split votes early.
 //! - An observer ignores a response with a newer epoch that has no leader yet.
 //! - The high watermark never passes the records on the node's own disk.
 //! - Messages that contradict the protocol are rejected and reported. Apache Kafka stops.
@@ -91,6 +93,7 @@ mod replica;
 mod requests;
 mod resigned;
 mod settings;
+mod silence;
 #[cfg(test)]
 mod simulation;
 mod snapshots;

@@ -73,6 +73,7 @@ pub struct Machine {
     pub(crate) is_installing: bool,
     /// Whether a nominee with an older log needs the vote of this observer. Ends when this node hears from a leader, or leads.
     pub(crate) blocks_election: bool,
+    pub(crate) silent_leader: Option<i32>,
     pub(crate) connections: Connections,
     pub(crate) effects: EffectQueue,
     pub(crate) fault: Option<Fault>,
@@ -98,6 +99,7 @@ impl Machine {
             voters: VoterHistory::new(settings.voters.clone(), loaded.voters),
             is_installing: false,
             blocks_election: false,
+            silent_leader: None,
             connections: Connections::default(),
             effects: EffectQueue::default(),
             fault: None,
@@ -147,6 +149,7 @@ impl Machine {
             Input::LogStartRaised(id) => self.log_start_raised(id),
             Input::SnapshotInstalled(id, voters) => self.snapshot_installed(id, voters),
             Input::Resign => self.resign(),
+            Input::SilentLeader(id) => self.note_silence(id),
         }
         self.advance();
         self.record_election();

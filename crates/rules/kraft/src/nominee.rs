@@ -43,6 +43,10 @@ impl Ballot {
         self.voters_with(Some(true)).count() >= self.needed
     }
 
+    pub(crate) fn is_lost_without(&self, voter: i32) -> bool {
+        self.votes.iter().filter(|(id, vote)| vote.unwrap_or(**id != voter)).count() < self.needed
+    }
+
     pub(crate) fn is_lost(&self) -> bool {
         self.voters_with(Some(false)).count() + self.needed > self.votes.len()
     }
@@ -152,10 +156,14 @@ impl Machine {
     }
 
     pub(crate) fn vote_answered(&mut self, from: Destination, granted: bool) -> bool {
+        if !granted && self.repeats_pre_votes() {
+            return false;
+        }
         if let (Role::Prospective(ballot) | Role::Candidate(ballot), Destination::Node(voter)) = (&mut self.role, from)
         {
             ballot.record(voter, granted);
             self.count_votes();
+            self.shorten_split_vote();
         }
         true
     }

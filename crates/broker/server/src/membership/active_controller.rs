@@ -27,7 +27,7 @@ pub(super) struct ControllerState {
     /// The rules, with the epoch of the quorum in which they are valid.
     active: Mutex<Option<(i32, ActiveController)>>,
     /// Signals that the next tick may be due earlier.
-    sessions_changed: Notify,
+    pub(super) sessions_changed: Notify,
     refusals: LogLimiter,
 }
 
@@ -96,6 +96,7 @@ pub(crate) async fn heartbeat(
     connection: HeartbeatConnection,
 ) -> BrokerHeartbeatResponse {
     let committed = commit(node, membership, |controller, context, arrival| {
+        membership.pulses.lock().heard(request.broker_id);
         let decision = controller.heartbeat(context, request, connection, arrival);
         if !decision.records.is_empty() {
             membership.controller.sessions_changed.notify_one();
@@ -152,7 +153,16 @@ pub(crate) async fn run(node: Arc<Node>, membership: Arc<Membership>) {
 }
 
 async fn lead(node: &Node, membership: &Membership, predecessor: Option<(i32, Address)>) {
-    let mut dead = dead_broker(node, predecessor).await;
+    // The probe of a silent predecessor lasts until its timeout, and must not delay the ticks.
+    let dead = tokio::select! {
+        biased;
+        dead = dead_broker(node, predecessor) => dead,
+        () = run_ticks(node, membership, None) => None,
+    };
+    run_ticks(node, membership, dead).await;
+}
+
+async fn run_ticks(node: &Node, membership: &Membership, mut dead: Option<i32>) {
     loop {
         match tick(node, membership, dead.take()).await {
             Ok(due_ms) => wait_for_tick(node, membership, due_ms).await,
@@ -174,13 +184,17 @@ async fn dead_broker(node: &Node, predecessor: Option<(i32, Address)>) -> Option
 /// Returns the uptime of the next tick.
 async fn tick(node: &Node, membership: &Membership, dead: Option<i32>) -> Result<i64, QuorumError> {
     let committed = commit(node, membership, |controller, context, arrival| {
-        dead.into_iter().for_each(|id| controller.broker_died(id));
+        let silent = membership.pulses.lock().silent_brokers(context.image);
+        dead.into_iter().chain(silent).for_each(|id| controller.broker_died(id));
         let Decision { records, reply } = controller.tick(context, arrival.now_ms);
         Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.now_ms)) }
     });
     let (fenced, due_ms) = committed.await?;
     if let Some(id) = fenced {
-        tracing::warn!(broker = id, "fenced a broker, because its process has ended or sends no heartbeats");
+        tracing::warn!(
+            broker = id,
+            "fenced a broker, because its process has ended, is silent, or sends no heartbeats"
+        );
     }
     Ok(due_ms)
 }

@@ -17,6 +17,8 @@ use crate::node::Node;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which the probes of the other controllers can show that they have ended.
 const EVIDENCE_WAIT: Duration = Duration::from_secs(1);
+/// With pulses, a broker is out of contact when the fetches of its followers are this late.
+const FETCH_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Runs until it is canceled.
 pub(crate) async fn watch(node: Arc<Node>, membership: Arc<Membership>, directories: Arc<Directories>, bounds: Bounds) {
@@ -92,7 +94,8 @@ impl Probe {
 /// An isolated broker still accepts connections and serves reads, because it can be the last survivor.
 async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
     let (clock, health) = (&node.host.clock, &node.health);
-    let is_silent = || health.contact_ms() > 0 && clock.uptime_ms() - health.contact_ms() >= session_ms;
+    let is_silent =
+        || health.contact_ms() > 0 && clock.uptime_ms() - health.contact_ms() >= silence_max_ms(node, session_ms);
     let mut closed_ms = i64::MIN;
     loop {
         sleep(INTERVAL).await;
@@ -101,7 +104,7 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
         let is_isolated = is_silent() && has_successor(node) && may_be_replaced().await && is_silent();
         if health.is_isolated.set(is_isolated) && is_isolated {
             tracing::error!(
-                "neither a controller nor a follower has answered for broker.session.timeout.ms, so this broker rejects writes to \
+                "neither a controller nor a follower has answered in time, so this broker rejects writes to \
                  partitions that can have another leader. Check the network of this machine"
             );
         }
@@ -110,6 +113,17 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
             bounds.close_clients();
         }
     }
+}
+
+/// Whether the other nodes can replace this broker before its session ends.
+pub(super) fn is_replaced_early(node: &Node) -> bool {
+    node.health.has_pulses.get() && !node.quorum.is_only_voter()
+}
+
+/// A replaced leader loses the records that it still accepts with `acks=1`, so it must give up about as early as the others replace it.
+fn silence_max_ms(node: &Node, session_ms: i64) -> i64 {
+    let early = node.config().replication.fetch_wait_max + FETCH_DELAY_MAX;
+    if is_replaced_early(node) { session_ms.min(early.as_millis() as i64) } else { session_ms }
 }
 
 /// Whether another broker could lead one of this broker's partitions. Otherwise clients gain nothing from a closed connection.

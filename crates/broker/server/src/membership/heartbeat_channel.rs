@@ -154,7 +154,7 @@ async fn decide_locally(node: &Node, membership: &Membership, request: &Lifecycl
     }
 }
 
-async fn next_leader(node: &Node, known: Leadership) -> Leadership {
+pub(super) async fn next_leader(node: &Node, known: Leadership) -> Leadership {
     match node.quorum.leadership().wait_for(|next| next.leader_id.is_some() && *next != known).await {
         Ok(next) => next,
         Err(_) => pending().await,

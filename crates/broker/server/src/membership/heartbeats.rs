@@ -14,12 +14,12 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::heartbeat_channel::{HeartbeatChannel, LifecycleResponse};
-use super::{Incarnation, Membership, sleep_until, voters};
+use super::{Incarnation, Membership, health, sleep_until, voters};
 use crate::log_dirs::directories::Directories;
 use crate::meters::LogLimiter;
 use crate::node::Node;
 
-/// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker delays it by a session of 9 s.
+/// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker can delay it by 9 s.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
 /// The time in which a stopping broker applies its own fence. It can then name the new leaders in its last responses.
 const LAST_METADATA_MAX: Duration = Duration::from_millis(500);
@@ -179,7 +179,10 @@ impl LifecycleShell {
                 self.lifecycle.heartbeat_answered(&response, self.now_ms());
                 self.note_result(response.error_code.into());
                 if response.error_code == ErrorCode::None.code() {
-                    self.node.health.note_contact(self.now_ms());
+                    // The controller in this process says nothing about the network.
+                    if !(health::is_replaced_early(&self.node) && self.node.is_active_controller()) {
+                        self.node.health.note_contact(self.now_ms());
+                    }
                     self.node.health.is_fenced.set(response.is_fenced);
                 }
             }

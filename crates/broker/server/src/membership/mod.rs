@@ -7,6 +7,7 @@
 //! | `assignments` | reports the directory of each replica, and failed directories |
 //! | `health` | gives up the roles of this node while a disk hangs, or while it reaches no other node |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
+//! | `pulses` | finds a silent broker or controller before its timeout |
 //! | `registration` | the registration requests, and the registration of this controller |
 //! | `second_quorum` | warns of another quorum with the same cluster id |
 //! | `single_node` | the faster start and stop of a cluster with one node |
@@ -19,6 +20,7 @@ pub(crate) mod assignments;
 pub(crate) mod health;
 mod heartbeat_channel;
 pub(crate) mod heartbeats;
+pub(crate) mod pulses;
 pub(crate) mod registration;
 pub(crate) mod second_quorum;
 pub(crate) mod single_node;
@@ -27,6 +29,8 @@ pub(crate) mod voters;
 
 use std::time::Duration;
 
+use controller::Pulses;
+use host::threads::Mutex;
 use metadata::Image;
 use protocol::Uuid;
 use protocol::messages::RegisterBrokerRecord;
@@ -57,6 +61,7 @@ impl Incarnation {
 pub(crate) struct Membership {
     pub(crate) incarnation: Incarnation,
     controller: active_controller::ControllerState,
+    pulses: Mutex<Pulses>,
     /// Signals that a log directory went offline, hangs, or works again.
     pub(crate) directories_changed: Notify,
     failure: watch::Sender<Option<String>>,
@@ -65,7 +70,8 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(incarnation: Incarnation) -> Membership {
         let failure = watch::channel(None).0;
-        Membership { incarnation, controller: Default::default(), directories_changed: Notify::new(), failure }
+        let pulses = Mutex::new(Pulses::new(incarnation.node_id));
+        Membership { incarnation, pulses, controller: Default::default(), directories_changed: Notify::new(), failure }
     }
 
     /// Reports that the node must stop. The reason contains advice.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Listener;
+use controller::pulse_feature;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::messages::broker_registration_request::{Feature, Listener as Endpoint};
@@ -41,7 +42,11 @@ pub(crate) fn of_broker(
         cluster_id: node.cluster_id.clone(),
         incarnation_id: incarnation.id,
         listeners: advertised.iter().map(endpoint).collect(),
-        features: metadata::registered_features(node.is_witness()).chain(store_feature(node)).map(feature).collect(),
+        features: metadata::registered_features(node.is_witness())
+            .chain(store_feature(node))
+            .chain(pulse_feature(&node.config()))
+            .map(feature)
+            .collect(),
         rack: node.config().node.rack.clone(),
         log_dirs: directories.online_ids(),
         previous_broker_epoch: stored_epoch::previous(directories),
@@ -78,7 +83,7 @@ pub(super) fn controller_endpoints(bound: &[Listener]) -> Vec<ControllerEndpoint
     bound.iter().map(endpoint).collect()
 }
 
-fn of_controller(incarnation: Incarnation, advertised: &[Listener]) -> ControllerRegistrationRequest {
+fn of_controller(node: &Node, incarnation: Incarnation, advertised: &[Listener]) -> ControllerRegistrationRequest {
     let listener = |ControllerEndpoint { name, host, port, security_protocol }| {
         controller_registration_request::Listener { name, host, port, security_protocol }
     };
@@ -89,14 +94,14 @@ fn of_controller(incarnation: Incarnation, advertised: &[Listener]) -> Controlle
         controller_id: incarnation.node_id,
         incarnation_id: incarnation.id,
         listeners: controller_endpoints(advertised).into_iter().map(listener).collect(),
-        features: metadata::registered_features(false).map(feature).collect(),
+        features: metadata::registered_features(false).chain(pulse_feature(&node.config())).map(feature).collect(),
         ..Default::default()
     }
 }
 
 /// Registers this controller as soon as `metadata.version` allows it (KIP-919).
 pub(crate) async fn register_controller(node: Arc<Node>, incarnation: Incarnation, advertised: Vec<Listener>) {
-    let request = of_controller(incarnation, &advertised);
+    let request = of_controller(&node, incarnation, &advertised);
     let is_due = |image: &Image| {
         image.features.metadata_version().has_controller_registrations()
             && image.cluster.controller(node.id).is_none_or(|known| known.incarnation_id != request.incarnation_id)

@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 /// What a running node knows about its own disks and links.
 #[derive(Default)]
 pub(crate) struct Health {
-    /// The uptime of the last heartbeat response, or of the last fetch of a follower.
+    /// The uptime of the last heartbeat response, pulse, or fetch of a follower.
     contact_ms: AtomicI64,
-    /// Whether the broker has had no contact for a session, so that its partitions probably have other leaders.
+    /// Whether the broker has had no contact for so long that its partitions probably have other leaders.
     pub(crate) is_isolated: Flag,
+    /// Whether the nodes of the cluster exchange pulses.
+    pub(crate) has_pulses: Flag,
     /// Whether a disk hangs, or has not worked for long enough since.
     pub(crate) has_hanging_disk: Flag,
     /// Whether the disk of the metadata log hangs now. The node then learns of no new active controller.

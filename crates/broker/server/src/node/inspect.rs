@@ -1,4 +1,5 @@
-//! Inspect: the request with which a broker's console or a repair reaches another broker. It is not part of Kafka's protocol.
+//! Inspect: the request with which a broker's console or a repair reaches another broker, and a pulse reaches the controller. It
+//! is not part of Kafka's protocol.
 //!
 //! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients therefore never see
 //! it, and Apache Kafka never receives it. `api::inspect` has the checks of the receiver.
@@ -30,6 +31,8 @@ pub(crate) enum Kind {
     SchemaFeed = 6,
     /// An Envelope with a [`registry::Request`] for the leader of `_schemas`, and its [`registry::Response`]. Both are JSON.
     SchemaWrite = 7,
+    /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pulses`). Only for controllers.
+    Pulse = 8,
 }
 
 impl Kind {
@@ -43,6 +46,7 @@ impl Kind {
             Kind::Offer,
             Kind::SchemaFeed,
             Kind::SchemaWrite,
+            Kind::Pulse,
         ]
         .into_iter()
         .find(|kind| *kind as i8 == code)
@@ -105,6 +109,10 @@ impl Struct for InspectRequest {
 }
 
 impl Struct for InspectResponse {
+    fn visit_errors(&self, visit: &mut impl FnMut(i16)) {
+        visit(self.error_code);
+    }
+
     fn read(reader: &mut Reader, _: i16) -> Result<Self, DecodeError> {
         Ok(InspectResponse { error_code: reader.i16()?, payload: reader.bytes(false)? })
     }

@@ -56,6 +56,34 @@ fn a_dead_leader_has_a_successor_within_six_seconds() {
 }
 
 #[test]
+fn voters_replace_a_silent_leader_soon_after_both_have_noticed_it() {
+    // A delay near 100 ms lets both voters start at once.
+    for delay_ms in (0..250).step_by(5) {
+        let mut cluster = cluster();
+        let (leader, _) = commit(&mut cluster);
+        cluster.run_until(cluster.now_ms + 100);
+        cluster.blocked = (0..3).flat_map(|other| [(leader, other), (other, leader)]).collect();
+        let others = Vec::from_iter((0..3).filter(|node| *node != leader));
+        for (node, wait_ms) in [(others[1], delay_ms), (others[0], 400)] {
+            cluster.input(node, Input::SilentLeader(Some(leader as i32)));
+            cluster.run_until(cluster.now_ms + wait_ms);
+        }
+        assert!(others.iter().any(|node| cluster.nodes[*node].machine.is_leader()), "{delay_ms} ms");
+    }
+}
+
+#[test]
+fn one_voter_with_a_wrong_report_of_silence_deposes_no_leader() {
+    let mut cluster = cluster();
+    let (leader, _) = commit(&mut cluster);
+    cluster.run_until(cluster.now_ms + 1_000);
+    let election = cluster.nodes[leader].machine.election();
+    cluster.input((leader + 1) % 3, Input::SilentLeader(Some(leader as i32)));
+    cluster.run_until(cluster.now_ms + 10_000);
+    assert_eq!(cluster.nodes[leader].machine.election(), election);
+}
+
+#[test]
 fn a_leader_that_resigns_has_a_successor_at_once() {
     let mut cluster = cluster();
     let (leader, _) = commit(&mut cluster);

@@ -204,7 +204,7 @@ fn a_restart_of_the_only_voter_ends_its_leader_epochs_if_it_has_followers() {
 }
 
 #[test]
-fn a_closed_connection_fences_a_broker_within_a_second_but_silence_needs_a_session() {
+fn a_closed_connection_fences_a_broker_within_a_second_but_a_cut_link_needs_a_session() {
     simulate(async |network| {
         let [first, second] = pair(network).map(|machine| machine.with("controlled.shutdown.enable", "false"));
         let (voter, broker) = join(first.start(), second.start()).await;

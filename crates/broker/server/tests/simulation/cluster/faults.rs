@@ -106,7 +106,7 @@ impl Cluster<'_> {
     }
 
     /// Begins a fault of the node with this index, and returns the time of its end.
-    fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
+    pub(super) fn begin(&mut self, fault: Fault, index: usize, duration: Duration) -> Duration {
         let (id, until) = (self.nodes[index].id, uptime() + duration);
         info!(?fault, node = id, ?until, "a fault begins");
         if matches!(

@@ -39,10 +39,6 @@ const SETTINGS: &[(&str, &str)] = &[
     ("group.share.session.timeout.ms", "2000"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.record.lock.duration.ms", "1000"),
-    ("broker.heartbeat.interval.ms", "500"),
-    ("broker.session.timeout.ms", "2000"),
-    ("controller.quorum.election.timeout.ms", "500"),
-    ("controller.quorum.fetch.timeout.ms", "1200"),
     ("leader.imbalance.check.interval.seconds", "3"),
     ("replica.lag.time.max.ms", "1200"),
     ("yeoul.replica.slow.ms", "100"),
@@ -54,6 +50,12 @@ const SETTINGS: &[(&str, &str)] = &[
     ("controller.quorum.retry.backoff.ms", "100"),
     // A node that falls behind a snapshot of the metadata must fetch it.
     ("metadata.max.retention.bytes", "1"),
+];
+const SHORT_TIMEOUTS: &[(&str, &str)] = &[
+    ("broker.heartbeat.interval.ms", "500"),
+    ("broker.session.timeout.ms", "2000"),
+    ("controller.quorum.election.timeout.ms", "500"),
+    ("controller.quorum.fetch.timeout.ms", "1200"),
 ];
 
 /// The changes that an operator makes during the faults.
@@ -79,6 +81,8 @@ pub struct Layout {
     /// Whether the voters are in the metadata log (KIP-853) and not in the settings.
     has_logged_voters: bool,
     snapshot_bytes: u64,
+    /// Whether sessions and elections have their default timeouts, so that the nodes exchange pulses.
+    pub has_default_timeouts: bool,
     pub changes: Changes,
     pub features: Features,
 }
@@ -104,6 +108,7 @@ impl Layout {
             witness: None,
             has_logged_voters: false,
             snapshot_bytes: 1 << 20,
+            has_default_timeouts: false,
             changes,
             features,
         }
@@ -168,8 +173,9 @@ impl Layout {
     }
 
     pub fn config(&self, id: i32, settings: &[(&str, &str)]) -> BrokerConfig {
+        let timeouts = if self.has_default_timeouts { &[] } else { SHORT_TIMEOUTS };
         let mut properties =
-            Properties::from_iter([&world::SETTINGS, SETTINGS, &self.features.settings, settings].concat());
+            Properties::from_iter([&world::SETTINGS, SETTINGS, timeouts, &self.features.settings, settings].concat());
         let broker = self.brokers.contains(&id).then_some(("broker", "PLAINTEXT", BROKER_PORT));
         let controller = self.is_controller(id).then_some(("controller", "CONTROLLER", CONTROLLER_PORT));
         let witness = (self.witness == Some(id)).then_some(("witness", "PLAINTEXT", BROKER_PORT));

@@ -3,6 +3,7 @@
 mod bad_machines;
 mod invariants;
 mod lifecycle;
+mod pulses;
 mod scenarios;
 mod schedules;
 mod shell;
