@@ -1,13 +1,13 @@
 //! AlterPartition: a leader changes its in-sync replicas (KIP-497, KIP-841, KIP-903) or ends its recovery (KIP-704).
 //!
-//! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`].
+//! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`], and a leader can ask for an [`epoch_renewal`].
 
-use metadata::{Image, LeaderRecovery, Partition};
+use metadata::{Image, LeaderRecovery, Partition, WITNESS_VERSION};
 use protocol::messages::alter_partition_request::{
     BrokerState, PartitionData as Proposal, TopicData as TopicProposals,
 };
 use protocol::messages::alter_partition_response::{PartitionData, TopicData};
-use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, PartitionChangeRecord};
 use protocol::{ErrorCode, Uuid};
 
 use crate::brokers::check_epoch;
@@ -17,6 +17,8 @@ use crate::{Context, Decision};
 
 /// The broker epoch of a follower whose fetch requests do not contain it.
 const UNKNOWN_EPOCH: i64 = -1;
+/// Marks an [`epoch_renewal`], in place of the leader recovery state.
+const RENEWAL: i8 = -2;
 
 /// Decides the proposals of a leader. Each partition has its own result, unless the broker epoch of the leader is stale.
 pub fn alter_partition(context: &Context<'_>, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
@@ -62,6 +64,9 @@ fn decide(
         return withdraw(rules, sender, old, proposal);
     }
     check_leader(old, sender, proposal)?;
+    if *proposal == epoch_renewal(proposal.partition_index, old) {
+        return renew_epoch(rules, old, proposal);
+    }
     let isr: Vec<i32> = members(proposal).map(|(id, _)| id).collect();
     let recovery = LeaderRecovery::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
     check_isr(rules.image, old, &isr, recovery)?;
@@ -117,6 +122,34 @@ fn withdraw(
     if !can_continue {
         return Err(ErrorCode::NotEnoughReplicas);
     }
+    Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
+}
+
+/// Whether all controllers accept an [`epoch_renewal`]. Only Yeoul registers the feature of the witness.
+pub fn can_renew_epochs(image: &Image) -> bool {
+    let mut controllers = image.cluster.controllers().peekable();
+    controllers.peek().is_some() && controllers.all(|it| it.features.iter().any(|known| known.name == WITNESS_VERSION))
+}
+
+/// Returns the proposal with which a leader ends its epoch, and leads the same ISR in the next one. Apache Kafka rejects its empty ISR.
+pub fn epoch_renewal(number: i32, partition: &Partition) -> Proposal {
+    Proposal {
+        partition_index: number,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        leader_recovery_state: RENEWAL,
+        ..Default::default()
+    }
+}
+
+fn renew_epoch(
+    rules: &TopicRules<'_>,
+    old: &Partition,
+    proposal: &Proposal,
+) -> Result<Decision<PartitionData>, ErrorCode> {
+    let (topic_id, partition_id) = (rules.topic.id, proposal.partition_index);
+    let change = PartitionChangeRecord { topic_id, partition_id, leader: old.leader, ..Default::default() };
+    let new = old.merge(&change).map_err(|_| ErrorCode::UnknownServerError)?;
     Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
 }
 

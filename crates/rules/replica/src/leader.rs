@@ -13,12 +13,14 @@ use crate::{Broker, EpochEnd, FollowerFetch, IsrMember, Now, PartitionState, Set
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Leader {
     broker_id: i32,
-    /// The first of the consecutive epochs in which this replica leads. Its appends since then are still in the log.
+    /// The first of the consecutive epochs in which this replica leads. Its flushed appends since then are still in the log.
     pub(crate) first_epoch: i32,
     /// The log end offset at the start of this leader epoch.
     epoch_start: i64,
     /// The log end offset at the last input.
     log_end: i64,
+    /// The end of the flushed records at the last input.
+    flushed_end: i64,
     followers: Vec<RemoteReplica>,
     /// One of the followers, or this leader.
     witness: Option<i32>,
@@ -47,6 +49,7 @@ impl Leader {
             first_epoch,
             epoch_start: now.log.end,
             log_end: now.log.end,
+            flushed_end: now.log.flushed,
             followers: brokers.map(follower).collect(),
             witness: partition.witness,
             shortage_since_ms: None,
@@ -123,19 +126,19 @@ impl Leader {
     }
 
     /// Starts the clocks of the other followers, if enough in-sync followers have the records below `offset`, for which a producer waits.
-    pub(crate) fn note_overdue(&mut self, now: Now, offset: i64, settings: &Settings) {
+    pub(crate) fn note_overdue(&mut self, now_ms: i64, offset: i64, settings: &Settings) {
         let confirmed = self.in_sync_brokers().filter(|follower| follower.end_offset() >= Some(offset)).count();
         if confirmed + 1 >= self.size_without_slow(settings) {
             // A follower that only catches up delays nobody.
             let is_judged = |follower: &&mut RemoteReplica| {
-                self.isr.may_contain(follower.broker.id) || follower.pace.is_slow(now.uptime_ms)
+                self.isr.may_contain(follower.broker.id) || follower.pace.is_slow(now_ms)
             };
             let behind = self
                 .followers
                 .iter_mut()
                 .filter(is_judged)
                 .filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
-            behind.for_each(|follower| follower.pace.fell_behind(offset, now.uptime_ms));
+            behind.for_each(|follower| follower.pace.fell_behind(offset, now_ms));
         }
     }
 
@@ -188,13 +191,15 @@ impl Leader {
         self.min_isr(settings).max(2)
     }
 
-    /// Notes the end of the log, which grows without an input.
+    /// Notes the end of the log, which grows without an input. A full disk can remove its unflushed records.
     pub(crate) fn observe_log(&mut self, now: Now) {
-        assert!(now.log.end >= self.log_end, "the log of the leader fell from {} to {}", self.log_end, now.log.end);
+        let flushed_end = std::mem::replace(&mut self.flushed_end, now.log.flushed);
+        assert!(now.log.end >= flushed_end, "the log of the leader fell from {flushed_end} to {}", now.log.end);
         if now.log.end > self.log_end {
             self.followers.iter_mut().for_each(|follower| follower.log_grew(self.log_end, now.uptime_ms));
-            self.log_end = now.log.end;
         }
+        self.log_end = now.log.end;
+        self.epoch_start = self.epoch_start.min(now.log.end);
     }
 
     /// Returns the ISR to propose. `None` if the current one is right, or if an answer of the controller is missing. Replicas that lag

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`Replica::role_changed`] | the metadata of the partition changed, or the broker started |
 //! | [`Replica::broker_changed`] | the broker of another replica was registered, fenced or unfenced, or is shutting down |
-//! | [`Replica::log_flushed`] | records of the log reached the disk, on the leader and on followers |
+//! | [`Replica::log_flushed`] | records of the log reached the disk, in any role; or the leader appended records that followers can read |
 //! | [`Replica::follower_fetched`] | a follower sent a fetch request to this leader |
 //! | [`Replica::isr_answered`] | the controller answered an AlterPartition request, or the request timed out |
 //! | [`Replica::fetch_answered`] | the leader answered a fetch request of this follower, or the request timed out |
@@ -43,6 +43,7 @@
 //!   rejects appends and truncations of older epochs. The offsets in the input therefore include all earlier appends.
 //! - After a restart, the first metadata must include the new registration of the broker. The controller has then ended the leaderships
 //!   of the previous process. Otherwise two different records could have the same offset and leader epoch.
+//! - A leader that discards unflushed records below [`LogOffsets::end`] appends nothing more in that epoch, for the same reason.
 //! - A truncation also removes the leader epochs that start at or above its offset, even if it removes no record.
 //!
 //! # When records are safe

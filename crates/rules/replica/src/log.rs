@@ -7,7 +7,7 @@ use crate::{FirstBatch, TierRange};
 pub struct LogOffsets {
     /// The log start offset.
     pub start: i64,
-    /// The log end offset, exclusive. It includes records that are only in memory.
+    /// The log end offset, exclusive. It includes records that are only in memory: on a leader, those that its followers can read.
     pub end: i64,
     /// The end of the records on disk, exclusive. With `yeoul.acks.flush=false`, the same as `end`.
     pub flushed: i64,

@@ -94,7 +94,7 @@ impl RemoteReplica {
 
     /// Whether the follower has not had all records for longer than `replica.lag.time.max.ms`.
     pub(crate) fn lags(&self, now: Now, lag_time_max_ms: i64) -> bool {
-        self.end_offset() != Some(now.log.end) && !self.caught_up_within(now, lag_time_max_ms)
+        self.end_offset() < Some(now.log.end) && !self.caught_up_within(now, lag_time_max_ms)
     }
 
     fn caught_up_within(&self, now: Now, lag_time_max_ms: i64) -> bool {

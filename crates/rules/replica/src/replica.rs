@@ -158,7 +158,7 @@ impl Replica {
         self.configure(now, settings);
     }
 
-    /// Notes that the disk has more records of the log.
+    /// Notes that the disk has more records of the log, or that the followers of this leader can read more.
     pub fn log_flushed(&mut self, now: Now) {
         match &mut self.role {
             Role::Leader(_) => self.leader_changed(now, false),
@@ -205,8 +205,12 @@ impl Replica {
     }
 
     /// Notes that a request waits for the commit of the records below `end_offset`. Only such records can show that a follower is slow.
-    pub fn commit_awaited(&mut self, end_offset: i64) {
+    pub fn commit_awaited(&mut self, now_ms: i64, end_offset: i64) {
         self.awaited_end = self.awaited_end.max(end_offset);
+        if let Role::Leader(leader) = &mut self.role {
+            // A request waits for the leader's flush first. The quick followers may have confirmed by then.
+            leader.note_overdue(now_ms, end_offset, &self.settings);
+        }
     }
 
     /// Notes the duration of the log directory's last write. It excludes the time in the queue, so that overload does not look like a slow disk.
@@ -239,7 +243,7 @@ impl Replica {
         leader.observe_log(now);
         let diverging = leader.follower_fetched(now, fetch, epoch_end, &self.settings)?;
         if diverging.is_none() {
-            leader.note_overdue(now, fetch.position.offset.min(self.awaited_end), &self.settings);
+            leader.note_overdue(now.uptime_ms, fetch.position.offset.min(self.awaited_end), &self.settings);
             self.leader_changed(now, false);
         }
         Ok(diverging)
@@ -351,7 +355,7 @@ impl Replica {
     fn leader_changed(&mut self, now: Now, remove_lagging: bool) {
         if let (Role::Leader(_), Some(tier)) = (&self.role, now.log.tier) {
             // Tiered records are committed, even if the stored high watermark is older.
-            self.raise_high_watermark(tier.end.min(now.log.end), &now.log);
+            self.raise_high_watermark(tier.end.min(now.log.flushed), &now.log);
         }
         let Role::Leader(leader) = &mut self.role else { return };
         leader.observe_log(now);

@@ -356,6 +356,10 @@ impl Mover {
         let frozen = original.freeze();
         let complete = || {
             frozen.wait()?;
+            if original.spent_epoch().is_some_and(|spent| original.role_epoch() == Some(spent)) {
+                // The copy would accept appends in this epoch.
+                return Err(StorageError::Closed.into());
+            }
             while original.copy_to(copy)? > 0 {}
             copy.advance_log_start(original.log_start_offset())?;
             to.dir.checkpoint()?;

@@ -31,7 +31,7 @@ impl Log {
     /// - `Leadership`: the log does not lead in this epoch.
     /// - `Producer`: the epoch, the sequence number or the transaction does not match the producer's state.
     /// - `Frozen`: a move has paused the log. Append the returned records again when the move has ended.
-    /// - `Storage`: a refusal, or the disk error that keeps the journal from growing for a large batch.
+    /// - `Storage`: a refusal, a [spent epoch](Log::spent_epoch), or the disk error that keeps the journal from growing for a large batch.
     pub fn append(self: &Arc<Self>, records: impl Into<BytesMut>, info: AppendInfo) -> Result<Appended, AppendError> {
         self.append_with_schemas(records.into(), info, None)
     }
@@ -80,6 +80,7 @@ impl Log {
         writer.leadership.check(Role::Leader, info.leader_epoch)?;
         self.check_usable()?;
         self.check_disk_space()?;
+        self.check_unspent(info.leader_epoch)?;
         if offset.is_some_and(|offset| offset != self.log_end_offset()) {
             return Err(AppendError::OtherEnd);
         }
@@ -87,9 +88,12 @@ impl Log {
             return Ok(self.answer_duplicate(duplicate));
         }
         let appended = self.append_checked(&mut writer, checked, &info, &config)?;
+        let is_shared = self.share(&writer, appended.last_offset + 1, &config);
         drop(writer);
         drop(frozen);
-        if config.ack_from_memory {
+        if is_shared {
+            self.watchers.call_followers();
+        } else if config.ack_from_memory {
             self.watchers.call();
         }
         Ok(appended)
@@ -152,6 +156,7 @@ impl Log {
         let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.end_position()) };
         let (offset, log_end_offset) = (first.header.base_offset, self.log_end_offset());
         let route = self.choose_route(writer, log_end_offset, records.len())?;
+        let records = self.spare_heap(records);
         // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a reader woken by the
         // flush finds the batch.
         self.add_batches(writer, records.clone(), batches, config, now_ms);

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use host::threads::{Mutex, MutexGuard};
 
+use super::Writer;
 use super::destage::DestageState;
 use super::position::Truncations;
 
@@ -20,15 +21,16 @@ const RESTART: i64 = -1;
 /// the tail, because it changes together with the batches.
 ///
 /// ```text
-/// recovery point <= flushed end <= destaged end <= acknowledged end <= log end offset
-///                   flushed end <= durable end                      <= log end offset
+/// recovery point <= flushed end <= destaged end <= acknowledged end <= shared end <= log end offset
+///                   flushed end <= durable end                                    <= log end offset
 ///
 /// last stable offset <= high watermark = min(acknowledged end, replicated end)
 /// ```
 ///
-/// The first three offsets change only under the log's `destage` lock, and no end falls without it. A method that needs the lock takes its
-/// state as proof, and [asserts](LogOffsets::assert_order) the order. Without the lock, two reads can contradict the order, because the
-/// offsets change one after the other. A segment writer raises the acknowledged end last, just before it releases the lock.
+/// The first three offsets change only under the log's `destage` lock, and only the shared end falls without it.
+/// A method that needs the lock takes its state as proof, and [asserts](LogOffsets::assert_order) the order.
+/// Without the lock, two reads can contradict the order, because the offsets change one after the other.
+/// A segment writer raises the acknowledged end last, just before it releases the lock.
 ///
 /// These pairs have no order:
 ///
@@ -45,6 +47,8 @@ pub(super) struct LogOffsets {
     destaged_end: AtomicI64,
     durable_end: AtomicI64,
     acknowledged_end: AtomicI64,
+    /// The end of the last append that followers could read before its flush.
+    shared_end: AtomicI64,
     /// The in-sync replicas have stored all records below this offset, as far as this replica knows.
     replicated_end: AtomicI64,
     /// The last high watermark that the watchers know or will soon know.
@@ -64,6 +68,7 @@ impl LogOffsets {
             destaged_end: end.into(),
             durable_end: end.into(),
             acknowledged_end: end.into(),
+            shared_end: 0.into(),
             replicated_end: NO_REPLICAS.into(),
             announced_end: end.into(),
             first_unstable: NO_TRANSACTION.into(),
@@ -100,6 +105,20 @@ impl LogOffsets {
     /// Returns the end of the records that this replica has stored: on disk, or in the page cache if the topic acknowledges from memory.
     pub(super) fn acknowledged_end(&self) -> i64 {
         self.acknowledged_end.load(Ordering::Acquire)
+    }
+
+    /// Returns the end of the records that followers can read.
+    pub(super) fn shared_end(&self) -> i64 {
+        self.shared_end.load(Ordering::Acquire).max(self.acknowledged_end())
+    }
+
+    /// Returns the former value.
+    pub(super) fn replace_shared_end(&self, _writer: &Writer, end: i64) -> i64 {
+        self.shared_end.swap(end, Ordering::AcqRel)
+    }
+
+    pub(super) fn has_replicas(&self) -> bool {
+        self.replicated_end.load(Ordering::Acquire) != NO_REPLICAS
     }
 
     pub(super) fn high_watermark(&self) -> i64 {
@@ -216,7 +235,7 @@ impl LogOffsets {
 
 /// Truncations.
 impl LogOffsets {
-    /// Locks the past truncations. No end except the destaged end falls while this lock is held.
+    /// Locks the past truncations. No end except the destaged and the shared end falls while this lock is held.
     pub(super) fn truncations(&self) -> MutexGuard<'_, Truncations> {
         self.truncations.lock()
     }
@@ -247,9 +266,14 @@ impl LogOffsets {
     /// Lowers all ends that are above `end`.
     pub(super) fn truncate(&self, destage: &DestageState, end: i64) {
         let truncations = self.truncations();
-        for offset in
-            [&self.acknowledged_end, &self.announced_end, &self.flushed_end, &self.durable_end, &self.recovery_point]
-        {
+        for offset in [
+            &self.shared_end,
+            &self.acknowledged_end,
+            &self.announced_end,
+            &self.flushed_end,
+            &self.durable_end,
+            &self.recovery_point,
+        ] {
             offset.fetch_min(end, Ordering::AcqRel);
         }
         self.limit_replicated_end(end);
@@ -263,6 +287,7 @@ impl LogOffsets {
         let _truncations = self.truncations();
         for offset in [
             &self.log_start,
+            &self.shared_end,
             &self.acknowledged_end,
             &self.announced_end,
             &self.destaged_end,

@@ -47,7 +47,7 @@ impl Log {
         }
         let limit = match request.up_to {
             ReadLimit::LogEnd => log_end_offset,
-            ReadLimit::Acknowledged => self.acknowledged_end(),
+            ReadLimit::Shared => self.offsets.shared_end(),
             ReadLimit::HighWatermark => high_watermark,
             ReadLimit::LastStable => last_stable_offset,
         };
@@ -68,7 +68,7 @@ impl Log {
     pub fn readable_end(&self, up_to: ReadLimit) -> i64 {
         match up_to {
             ReadLimit::LogEnd => self.log_end_offset(),
-            ReadLimit::Acknowledged => self.acknowledged_end(),
+            ReadLimit::Shared => self.offsets.shared_end(),
             ReadLimit::HighWatermark => self.high_watermark(),
             ReadLimit::LastStable => self.last_stable_offset(),
         }

@@ -42,8 +42,8 @@ pub struct Appended {
 pub enum ReadLimit {
     /// The log end offset, for coordinators and the quorum.
     LogEnd,
-    /// The end of the records that this replica has stored, for followers.
-    Acknowledged,
+    /// The end of the records that this replica has stored or [shared](super::Log::share_unflushed), for followers.
+    Shared,
     /// The high watermark.
     HighWatermark,
     /// The last stable offset: the high watermark, or the start of the first open transaction.

@@ -1,6 +1,6 @@
 //! The conditions that restrict a log.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use crate::journal::Lsn;
 
@@ -12,6 +12,9 @@ pub(super) struct Status {
     broken: AtomicBool,
     has_role: AtomicBool,
     has_consumers: AtomicBool,
+    shares_unflushed: AtomicBool,
+    /// The leader epoch after the spent one, or 0.
+    unspent_epoch: AtomicI64,
     journal_until: AtomicU64,
 }
 
@@ -65,6 +68,23 @@ impl Status {
 
     pub(super) fn set_has_consumers(&self, has_consumers: bool) {
         self.has_consumers.store(has_consumers, Ordering::Relaxed);
+    }
+
+    pub(super) fn shares_unflushed(&self) -> bool {
+        self.shares_unflushed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_shares_unflushed(&self, shares: bool) {
+        self.shares_unflushed.store(shares, Ordering::Relaxed);
+    }
+
+    pub(super) fn spent_epoch(&self) -> Option<i32> {
+        i32::try_from(self.unspent_epoch.load(Ordering::Acquire) - 1).ok().filter(|epoch| *epoch >= 0)
+    }
+
+    /// The caller holds `writer`, so that no append is running.
+    pub(super) fn spend_epoch(&self, leader_epoch: i32) {
+        self.unspent_epoch.store(i64::from(leader_epoch) + 1, Ordering::Release);
     }
 
     /// Returns the journal entry of the last truncation or deletion. Until the journal has released it, all records must go to the journal.

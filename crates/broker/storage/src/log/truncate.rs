@@ -281,6 +281,7 @@ impl Log {
         // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
         self.remove_unacknowledged_writes().or_else(|error| self.unless_deleted(error))?;
         self.end_positions();
+        self.unshare(&writer);
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
         // Records that were acknowledged from memory remain, but the journal may have dropped them.
         writer.routing.truncate(self.durable_end_offset());

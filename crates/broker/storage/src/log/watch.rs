@@ -1,4 +1,4 @@
-//! Callbacks for changes of a log's high watermark.
+//! Callbacks for changes of a log's high watermark, and for the appends that followers can read.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -11,44 +11,58 @@ type Callback = Arc<dyn Fn() + Send + Sync>;
 #[derive(Default)]
 pub(super) struct Watchers {
     count: AtomicUsize,
-    // A box keeps logs without watchers small.
-    list: Mutex<Option<Box<List>>>,
+    // A call clones only the pointer. A change during a call copies the list.
+    list: Mutex<Option<Arc<List>>>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct List {
     next_id: u64,
-    callbacks: Vec<(u64, Callback)>,
+    watchers: Vec<Watcher>,
+}
+
+#[derive(Clone)]
+struct Watcher {
+    id: u64,
+    is_follower: bool,
+    callback: Callback,
 }
 
 impl Watchers {
-    pub(super) fn add(&self, callback: Callback) -> u64 {
+    pub(super) fn add(&self, is_follower: bool, callback: Callback) -> u64 {
         let mut list = self.list.lock();
-        let list = list.get_or_insert_default();
+        let list = Arc::make_mut(list.get_or_insert_default());
         list.next_id += 1;
-        list.callbacks.push((list.next_id, callback));
-        self.count.store(list.callbacks.len(), Ordering::SeqCst);
+        list.watchers.push(Watcher { id: list.next_id, is_follower, callback });
+        self.count.store(list.watchers.len(), Ordering::SeqCst);
         list.next_id
     }
 
     pub(super) fn remove(&self, id: u64) {
         let mut guard = self.list.lock();
-        let Some(list) = &mut *guard else { return };
-        list.callbacks.retain(|(known, _)| *known != id);
-        self.count.store(list.callbacks.len(), Ordering::SeqCst);
-        if list.callbacks.is_empty() {
+        let Some(list) = guard.as_mut().map(Arc::make_mut) else { return };
+        list.watchers.retain(|watcher| watcher.id != id);
+        self.count.store(list.watchers.len(), Ordering::SeqCst);
+        if list.watchers.is_empty() {
             // Keep counting the ids, so that a handle that is dropped late does not remove another callback.
-            list.callbacks = Vec::new();
+            list.watchers = Vec::new();
         }
     }
 
     pub(super) fn call(&self) {
+        self.call_if(|_| true);
+    }
+
+    pub(super) fn call_followers(&self) {
+        self.call_if(|watcher| watcher.is_follower);
+    }
+
+    fn call_if(&self, is_due: impl Fn(&&Watcher) -> bool) {
         if self.count.load(Ordering::SeqCst) == 0 {
             return;
         }
-        let callbacks: Vec<Callback> =
-            self.list.lock().iter().flat_map(|list| list.callbacks.iter().map(|(_, call)| call.clone())).collect();
-        callbacks.iter().for_each(|call| call());
+        let list = self.list.lock().clone();
+        list.iter().flat_map(|list| &list.watchers).filter(is_due).for_each(|watcher| (watcher.callback)());
     }
 }
 

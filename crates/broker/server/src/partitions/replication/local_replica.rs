@@ -15,7 +15,7 @@ use replica::{
     AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FirstBatch, FollowerFetch, Gap, LogOffsets, Now,
     PartitionState, Replica, Settings, TierRange,
 };
-use storage::{AppendError, LeadershipError, Log, Lsn, Position, Watch};
+use storage::{AppendError, LeadershipError, Log, Lsn, Position, ReadLimit, Watch};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -111,7 +111,9 @@ struct Location {
 
 impl Location {
     fn new(replica: Weak<LocalReplica>, log: &Arc<Log>, directory: &OpenDirectory) -> Arc<Location> {
-        let _flushes = log.watch(Arc::new(move || replica.upgrade().iter().for_each(|replica| replica.log_flushed())));
+        let changed = move || replica.upgrade().iter().for_each(|replica| replica.log_flushed());
+        // The clocks of the followers start with the append. Otherwise their disks would seem quicker than the leader's.
+        let _flushes = log.watch_up_to(ReadLimit::Shared, Arc::new(changed));
         Arc::new(Location { log: Arc::clone(log), directory: directory.clone(), _flushes })
     }
 }
@@ -149,7 +151,7 @@ impl LocalReplica {
         let mut rules = Replica::new(shared.node_id, settings, high_watermark);
         if is_internal(&log.id().topic) {
             // Coordinators wait for each of their records, but they watch the log and not this replica.
-            rules.commit_awaited(i64::MAX);
+            rules.commit_awaited(shared.clock.uptime_ms(), i64::MAX);
         }
         Arc::new_cyclic(|this: &Weak<LocalReplica>| LocalReplica {
             id,
@@ -247,12 +249,11 @@ impl LocalReplica {
         output
     }
 
-    /// A leader hides its unflushed records from the followers. A full disk can still remove them, and other records would then have the
-    /// same offsets and the same leader epoch.
+    /// For the rules, the log of a leader ends with the records that followers can read. A full disk can replace later ones in this epoch.
     fn now(&self, state: &State) -> Now {
         let log = &self.location.load().log;
         let flushed = log.acknowledged_end();
-        let end = if state.leads { flushed } else { log.log_end_offset() };
+        let end = if state.leads { log.readable_end(ReadLimit::Shared) } else { log.log_end_offset() };
         // A truncation on another thread changes the offsets separately.
         let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
         let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
@@ -346,6 +347,9 @@ impl LocalReplica {
             if is_full_leader || rules.wants_to_withdraw() {
                 self.shared.withdrawals.put(self.id, ());
             }
+            if self.log().spent_epoch() == Some(rules.leader_epoch()) {
+                self.shared.spent_epochs.put(self.id, rules.leader_epoch());
+            }
             if rules.check_produce() == Err(ErrorCode::NotEnoughReplicas) {
                 // Producers may have waited for a witness in vain.
                 self.changed.notify_waiters();
@@ -357,11 +361,11 @@ impl LocalReplica {
         self.state.lock().rules.is_readable(leader_epoch)
     }
 
-    /// Returns the end of a leader epoch in the records that this replica has stored.
+    /// Returns the end of a leader epoch in the records that this replica has stored or shared.
     pub(super) fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
         let log = &self.location.load().log;
         let (epoch, end_offset) = log.end_offset_for_epoch(epoch)?;
-        Some(EpochEnd { epoch, end_offset: end_offset.min(log.acknowledged_end()) })
+        Some(EpochEnd { epoch, end_offset: end_offset.min(log.readable_end(ReadLimit::Shared)) })
     }
 }
 
@@ -507,7 +511,7 @@ impl LocalReplica {
         end_offset: i64,
         deadline: Instant,
     ) -> Result<(), ErrorCode> {
-        self.state.lock().rules.commit_awaited(end_offset);
+        self.state.lock().rules.commit_awaited(self.shared.clock.uptime_ms(), end_offset);
         self.wait_until(deadline, |rules| rules.is_committed(leader_epoch, end_offset)).await
     }
 

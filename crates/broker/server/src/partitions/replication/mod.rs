@@ -10,7 +10,7 @@
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
 //! | `leader_moves` | a task that asks the controller for another leader, if this one lacks records, is unreachable or is slow |
 //! | `faults` | the faults of the replicas, for the console and the metrics |
-//! | `withdrawals` | a task that leaves the ISR while the disk is full, or before a new copy |
+//! | `withdrawals` | a task that leaves the ISR while the disk is full, or before a new copy. It also renews spent leader epochs |
 //! | `witness` | stops the appends of a witness before its disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
@@ -18,8 +18,10 @@
 //! # The way of a record
 //!
 //! 1. The publisher gives each log its role. A partition with several replicas gets a `replica::Replica` (pure) on each of its brokers.
-//! 2. The follower's `fetcher` appends the record and waits for the flush. A `replica::Quota` can limit the rate of replicas that catch up.
-//! 3. The offset in its next fetch tells the leader that the record is on disk. The leader raises the high watermark, and answers acks=all.
+//! 2. The follower's `fetcher` appends the record and flushes it, while the leader flushes too.
+//!    A `replica::Quota` can limit the rate of replicas that catch up.
+//! 3. The offset in its next fetch tells the leader that the record is on disk.
+//!    After its own flush, the leader raises the high watermark, and answers acks=all.
 //! 4. If a follower falls behind or catches up, the leader proposes a new ISR to the active controller, with AlterPartition.
 
 mod faults;
@@ -89,6 +91,7 @@ struct Shared {
     new_fetchers: Inbox<FetcherId, Arc<FetcherInbox>>,
     proposals: Inbox<PartitionId, Proposal>,
     withdrawals: Inbox<PartitionId, ()>,
+    spent_epochs: Inbox<PartitionId, i32>,
     leader_moves: Inbox<PartitionId, LeaderMove>,
     below_tier: Inbox<PartitionId, ()>,
 }
@@ -117,6 +120,7 @@ impl Replicas {
             new_fetchers,
             proposals,
             withdrawals,
+            spent_epochs: Inbox::default(),
             leader_moves,
             below_tier,
         });
@@ -248,6 +252,8 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
         let all = replicas.all();
         replicas.shared.witness.iter().for_each(|witness| witness.note_partitions(all.len()));
+        let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
+        all.iter().for_each(|replica| replica.log().share_unflushed(can_renew_epochs));
         all.iter().for_each(|replica| replica.tick(&write_ms));
         if std::mem::replace(&mut outage, witness::outage(node, &all)) != outage {
             outage.iter().for_each(|outage| tracing::warn!("{outage}"));

@@ -2,37 +2,54 @@
 //!
 //! A full disk does not stop a broker. Without this, its partitions would keep a leader that rejects all records, or wait for a follower
 //! until `replica.lag.time.max.ms` ends.
+//!
+//! A leader that stays after a full disk may have [spent](storage::Log::spent_epoch) its epoch. It then asks for the next one.
 
+use protocol::Uuid;
 use protocol::messages::AlterPartitionRequest;
-use protocol::messages::alter_partition_request::TopicData;
+use protocol::messages::alter_partition_request::{PartitionData, TopicData};
 
 use super::proposals::PROPOSALS_MAX;
-use super::{Replicas, by_topic};
+use super::{PartitionId, Replicas, Shared, by_topic};
 use crate::node::Node;
 
 /// The replicas repeat their wish every second, so a lost or rejected request needs no handling.
 pub(super) async fn run(node: &Node, replicas: &Replicas) {
-    let inbox = &replicas.shared.withdrawals;
+    let Shared { withdrawals, spent_epochs, .. } = &*replicas.shared;
     loop {
-        inbox.filled().await;
+        tokio::select! {
+            biased;
+            () = withdrawals.filled() => {}
+            () = spent_epochs.filled() => {}
+        }
         let committed = node.quorum.image();
-        let withdrawals = Vec::from_iter(inbox.take().into_keys().filter_map(|(topic_id, number)| {
-            let partition = committed.image.topics.by_id(topic_id)?.partition(number)?;
-            Some((topic_id, controller::withdrawal(node.id, number, partition)?))
+        let known = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
+        let renewals = Vec::from_iter(spent_epochs.take().into_iter().filter_map(|(id, spent)| {
+            Some((id.0, controller::epoch_renewal(id.1, known(id).filter(|known| known.leader_epoch == spent)?)))
         }));
-        for withdrawals in withdrawals.chunks(PROPOSALS_MAX) {
-            let topics =
-                by_topic(withdrawals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
-            let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
-            let topics = node.ask_controller(&request).await.unwrap_or_default().topics;
-            let partitions =
-                topics.iter().flat_map(|topic| &topic.partitions).filter(|result| result.error_code == 0).count();
-            if partitions > 0 {
-                tracing::warn!(
-                    partitions,
-                    "this node left the in-sync replicas of partitions whose records it cannot store or must copy again"
-                );
-            }
+        let withdrawal = |id: PartitionId| Some((id.0, controller::withdrawal(node.id, id.1, known(id)?)?));
+        // A withdrawal ends the epoch too, and would be outdated after a renewal.
+        let withdrawals = Vec::from_iter(withdrawals.take().into_keys().filter_map(withdrawal));
+        if let partitions @ 1.. = send(node, &withdrawals).await {
+            tracing::warn!(
+                partitions,
+                "this node left the in-sync replicas of partitions whose records it cannot store or must copy again"
+            );
+        }
+        if let partitions @ 1.. = send(node, &renewals).await {
+            tracing::info!(partitions, "this leader continues in a new leader epoch, because its disk was full");
         }
     }
+}
+
+/// Returns the number of proposals that the controller has accepted.
+async fn send(node: &Node, proposals: &[(Uuid, PartitionData)]) -> usize {
+    let mut accepted = 0;
+    for proposals in proposals.chunks(PROPOSALS_MAX) {
+        let topics = by_topic(proposals.iter().cloned(), |topic_id, partitions| TopicData { topic_id, partitions });
+        let request = AlterPartitionRequest { broker_id: node.id, broker_epoch: node.epoch(), topics };
+        let topics = node.ask_controller(&request).await.unwrap_or_default().topics;
+        accepted += topics.iter().flat_map(|topic| &topic.partitions).filter(|result| result.error_code == 0).count();
+    }
+    accepted
 }

@@ -98,7 +98,7 @@ impl TierReader<'_> {
             local.iter_mut().for_each(|read| read.slice.log_start_offset = tier.pointer.start);
             let (offset, log) = (request.offset, &partition.log);
             match local {
-                local if request.up_to == ReadLimit::Acknowledged => return local,
+                local if request.up_to == ReadLimit::Shared => return local,
                 Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) | Ok(_)
                     if offset < tier.pointer.start =>
                 {

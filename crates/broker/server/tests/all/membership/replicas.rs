@@ -11,6 +11,7 @@ use protocol::messages::{
 };
 use protocol::records::{BatchBuilder, Batches};
 use protocol::{ErrorCode, Records};
+use storage::{ReadLimit, ReadRequest};
 
 use super::*;
 use crate::support::{batch, fetch, produce};
@@ -151,6 +152,60 @@ fn a_replica_that_leaves_its_broker_during_a_move_leaves_no_copy() {
         }
         stop_all(servers).await;
     });
+}
+
+/// Returns the batches of a server's replica that are on its disk.
+fn flushed(server: &Server) -> Option<bytes::Bytes> {
+    let log = server.logs().into_iter().find(|log| &*log.id().topic == "t")?;
+    let request = ReadRequest { offset: 0, max_bytes: 1 << 20, min_one_batch: true, up_to: ReadLimit::LogEnd };
+    let batches = log.load(log.read(request).ok()?.data).ok()?;
+    batches.filter(|_| log.durable_end_offset() == log.log_end_offset())
+}
+
+#[test]
+fn a_follower_flushes_before_its_leader_and_drops_the_record_if_the_leaders_disk_is_full() {
+    for moves in [false, true] {
+        simulate(async |network| {
+            let settings = [("log.dirs", &*DIRS.join(",")), ("metadata.log.dir", "/metadata")];
+            let machines = machines(network, &settings).map(|machine| machine.with("min.insync.replicas", "2"));
+            let (servers, [_, leader, follower]) = (start_with_topic(&machines).await, &machines);
+            let (mut producer, mut consumer) = (leader.client().await, leader.client().await);
+            let dir = log_dirs(&mut consumer).await.remove(0);
+            // The leader begins to share at its next tick.
+            sleep(2 * SECOND).await;
+            let write = leader.disk.hold_writes(&dir);
+            producer.send(&produce("t", 0, batch("discarded", None)), 9).await;
+            within(SECOND / 20, async {
+                while flushed(&servers[2]).is_none() {
+                    sleep(SECOND / 200).await;
+                }
+            })
+            .await;
+            assert!(offsets(&mut consumer).await.is_empty(), "the leader's disk lacks the record");
+
+            // The follower must not see the shorter log, so that only the epoch can show the difference.
+            leader.set_cut(follower, true);
+            leader.disk.fail_writes(&dir, std::io::ErrorKind::StorageFull);
+            drop(write);
+            let produced = producer.receive::<ProduceRequest>(9).await.unwrap();
+            assert_eq!(produced.responses[0].partition_responses[0].error_code, ErrorCode::KafkaStorageError.code());
+            leader.disk.heal();
+            if moves {
+                move_to_other_dir(leader).await;
+            }
+            let kept = ProduceRequest { acks: 1, ..produce("t", 0, batch("kept", None)) };
+            while producer.ask(&kept, 9).await.is_err() {
+                sleep(SECOND / 20).await;
+            }
+            assert!(offsets(&mut consumer).await.is_empty(), "the follower has another record at this offset");
+            leader.set_cut(follower, false);
+            while offsets(&mut consumer).await.is_empty() {
+                sleep(SECOND / 20).await;
+            }
+            assert_eq!(flushed(&servers[1]).unwrap(), flushed(&servers[2]).unwrap());
+            stop_all(servers).await;
+        });
+    }
 }
 
 /// Each record has its own segment, and one of three keys.

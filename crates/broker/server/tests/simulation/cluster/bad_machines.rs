@@ -10,6 +10,7 @@ use host::threads::uptime;
 use super::features::Features;
 use super::layout::Layout;
 use super::{Cluster, simulate_faults};
+use crate::clients::TOPIC;
 use crate::world::DATA;
 
 const SLOW: DiskSpeed = DiskSpeed { flush: Duration::from_millis(400), write_bytes_per_second: None };
@@ -98,6 +99,39 @@ fn a_slow_leader_hands_over() {
         cluster.nodes[leader].disk.set_speed(SLOW);
         cluster.await_other_leader(leader, Duration::from_secs(15));
         cluster.nodes[leader].repair_disk();
+    });
+}
+
+#[test]
+fn the_logs_agree_after_a_leader_leads_again_without_records_that_its_follower_has_flushed() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        let leader = cluster.warm_up();
+        let [follower, absent] = [leader % 3 + 1, (leader + 1) % 3 + 1];
+        // With two replicas in sync, the leader stays eligible.
+        cluster.nodes[absent].down_until = Duration::MAX;
+        cluster.nodes[absent].terminate();
+        cluster.run_until("the node stops", |cluster| !cluster.nodes[absent].runs());
+        for attempt in 1.. {
+            assert!(attempt < 20, "the follower never gets ahead of the leader");
+            cluster.nodes[leader].repair_disk();
+            cluster.run_for(Duration::from_millis(200));
+            // The producers can be waiting for other partitions.
+            cluster.nodes[leader].hang_disk(Duration::MAX);
+            cluster.run_for(Duration::from_millis(200));
+            if cluster.nodes[follower].durable_end() > cluster.nodes[leader].durable_end() {
+                break;
+            }
+        }
+        let newest = |cluster: &Cluster<'_>| cluster.clients.history.newest_leader(TOPIC, 0);
+        let ((epoch, id), follower_end) = (newest(cluster), cluster.nodes[follower].durable_end());
+        cluster.kill(follower, Duration::MAX);
+        cluster.nodes[leader].lose_power();
+        cluster.nodes[leader].repair_disk();
+        cluster.run_until("it leads in a new epoch", |cluster| newest(cluster).0 > epoch && newest(cluster).1 == id);
+        // Other records get the same offsets before the follower returns.
+        cluster.nodes[absent].down_until = uptime();
+        cluster.run_until("the log grows", |cluster| Some(cluster.clients.history.end_offset(0)) > follower_end);
+        cluster.nodes[follower].down_until = uptime();
     });
 }
 

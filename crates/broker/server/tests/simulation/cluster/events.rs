@@ -53,6 +53,7 @@ pub enum Event {
     DamagedSegment,
     RepairedBatch,
     HangingDisk,
+    SpentEpoch,
     RestoredSnapshot,
     WritesOnWitness,
     ErasedRecord,

@@ -1,11 +1,11 @@
 //! A machine of the cluster, and the process of its server.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use config::BrokerConfig;
@@ -16,6 +16,7 @@ use net::SimulatedNetwork;
 use quorum::{Formatting, VoterSet};
 use server::{Replacement, Server, ServerOptions};
 use sim::Process;
+use storage::Log;
 use tokio::sync::Notify;
 use tracing::info;
 
@@ -24,6 +25,7 @@ use super::events::{Event, Events};
 use super::features::{Feature, SECOND_DIRECTORY, any_of};
 use super::stored::check_aborted;
 use super::tiers::Tiers;
+use crate::clients::TOPIC;
 use crate::support::CLUSTER_ID;
 use crate::world::{STARTED_MS, random_disk_speed};
 
@@ -61,6 +63,7 @@ struct Status {
     hang: Cell<Option<Hold>>,
     hang_ended: Notify,
     scrubs: Cell<bool>,
+    busy_log: RefCell<Weak<Log>>,
 }
 
 pub struct Node {
@@ -230,6 +233,11 @@ impl Node {
         }
     }
 
+    /// Returns the end of the busy partition on the disk of a running server.
+    pub fn durable_end(&self) -> Option<i64> {
+        self.status.busy_log.borrow().upgrade().map(|log| log.durable_end_offset())
+    }
+
     pub fn runs(&self) -> bool {
         self.process.is_some()
     }
@@ -308,6 +316,7 @@ async fn serve(
         () = status.terminate.notified() => Ok(()),
         never = check_logs(id, &server, events) => never,
         never = scrub(&server, status) => never,
+        never = observe_logs(&server, status, events) => never,
         never = end_hangs(status) => never,
         Some(never) = async { tiers?.watch(&server).await } => never,
     };
@@ -322,6 +331,18 @@ async fn scrub<T>(server: &Server, status: &Status) -> T {
         for log in server.logs().iter().filter(|_| status.scrubs.get()) {
             log.scans().iter().for_each(|scan| log.suspect(scan.base_offset()));
         }
+    }
+}
+
+async fn observe_logs<T>(server: &Server, status: &Status, events: &Events) -> T {
+    loop {
+        for log in server.logs() {
+            events.add_if(log.spent_epoch().is_some(), Event::SpentEpoch);
+            if (&*log.id().topic, log.id().partition) == (TOPIC, 0) {
+                status.busy_log.replace(Arc::downgrade(&log));
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
 

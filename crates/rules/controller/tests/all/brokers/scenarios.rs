@@ -304,6 +304,30 @@ fn a_replica_withdraws_from_the_isr_only_while_enough_others_remain() {
 }
 
 #[test]
+fn only_the_leader_renews_its_epoch_and_a_repeated_request_changes_nothing() {
+    let mut shell = three_replicas();
+    let old = shell.partition(0).clone();
+    for (broker_id, renewals) in [(2, 0), (1, 1), (1, 1)] {
+        let partitions = vec![controller::epoch_renewal(0, &old)];
+        let topics = vec![alter_partition_request::TopicData { topic_id: shell.topic().id, partitions }];
+        shell.alter(&AlterPartitionRequest { broker_id, broker_epoch: shell.epoch(broker_id), topics });
+        let new = shell.partition(0);
+        assert_eq!((new.leader, &new.isr, new.leader_epoch), (1, &old.isr, old.leader_epoch + renewals));
+    }
+}
+
+#[test]
+fn leaders_cannot_count_on_a_renewal_beside_an_unknown_controller_or_apache_kafka() {
+    let mut shell = three_replicas();
+    assert!(!controller::can_renew_epochs(shell.image()));
+    shell.run(|_, context, _| controller::register_controller(context.image, 8, protocol::Uuid::ZERO, Vec::new()));
+    assert!(controller::can_renew_epochs(shell.image()));
+    let kafka = protocol::messages::ControllerRegistrationRequest { controller_id: 9, ..Default::default() };
+    shell.run(|_, context, _| controller::controller_registration(context.image, &kafka));
+    assert!(!controller::can_renew_epochs(shell.image()));
+}
+
+#[test]
 fn a_single_replica_that_moves_while_its_broker_is_away_keeps_its_records() {
     let mut shell = cluster(&[&[1]], &[("unclean.leader.election.enable", "true")]);
     shell.heartbeat(&leaving(&shell, 1));

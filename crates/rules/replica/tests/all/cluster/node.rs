@@ -160,7 +160,7 @@ impl Node {
         let Some(process) = &mut self.process else { return };
         if process.replica.check_produce().is_ok() && !self.is_witness {
             let record = Record { epoch: self.log.leader_epoch, value };
-            process.replica.commit_awaited(self.log.end() + 1);
+            process.replica.commit_awaited(0, self.log.end() + 1);
             process.waiting.push(Waiting { leader_epoch: record.epoch, offset: self.log.end(), record });
             self.log.append(&[Some(record)]);
         }

@@ -110,7 +110,7 @@ impl Load {
         for _ in 0..seconds {
             self.second += 1;
             self.leader.log_flushed(self.at(0));
-            self.leader.commit_awaited(if self.acks_all { self.at(0).log.end } else { 0 });
+            self.leader.commit_awaited(self.at(0).uptime_ms, if self.acks_all { self.at(0).log.end } else { 0 });
             for &(id, delay_ms) in delays_ms {
                 let now = self.at(delay_ms);
                 fetched(&mut self.leader, now, fetch(id, now.log.end)).expect("the position is valid");
@@ -144,6 +144,18 @@ fn a_slow_follower_leaves_and_returns_after_a_probation_that_doubles() {
     let mut load = Load::new(&[1, 2, 3]);
     load.run(30, 1, SLOW).run(50, 1, QUICK).run(20, 1, SLOW).run(50, 1, QUICK);
     assert_eq!(load.changes, [(12, 2), (40, 3), (91, 2), (120, 3)]);
+}
+
+#[test]
+fn a_slow_follower_is_found_if_the_quick_one_confirms_before_the_flush_of_the_leader() {
+    let mut leader = leader(&[1, 2, 3]);
+    for end in 11..30 {
+        fetched(&mut leader, now(end * 1000, end), fetch(2, end)).unwrap();
+        leader.commit_awaited(end * 1000 + 1, end);
+        fetched(&mut leader, now(end * 1000 + 900, end), fetch(3, end)).unwrap();
+    }
+    let removes = |effect: &Effect| matches!(effect, Effect::AlterPartition { isr, .. } if isr.len() == 2);
+    assert!(effects(&mut leader).iter().any(removes));
 }
 
 #[test]

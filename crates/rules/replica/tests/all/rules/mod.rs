@@ -91,6 +91,15 @@ fn a_log_that_falls_below_the_high_watermark_of_its_leader_stops_the_broker() {
 }
 
 #[test]
+fn a_follower_with_records_that_the_leader_has_discarded_stays_in_sync_and_truncates() {
+    let mut leader = leader(&[1, 2]);
+    assert_eq!(fetched(&mut leader, Now { uptime_ms: 1, log: log(0, 15, 10) }, fetch(2, 15)), Ok(None));
+    leader.tick(now(20_000, 10));
+    assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 10 }]);
+    assert_eq!(fetched(&mut leader, now(20_001, 10), fetch(2, 15)), Ok(Some(EpochEnd { epoch: 5, end_offset: 10 })));
+}
+
+#[test]
 fn the_high_watermark_is_the_smallest_end_on_disk_of_the_isr() {
     let mut leader = leader(&[1, 2, 3]);
     assert_eq!(fetched(&mut leader, now(1, 10), fetch(2, 10)), Ok(None));

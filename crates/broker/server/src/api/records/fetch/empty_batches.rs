@@ -41,7 +41,7 @@ fn may_be_in(data: &SliceData, offset: i64, version: i16) -> bool {
 
 /// Returns whether the reader can fail at the batches of this read, or at the order of its aborted transactions.
 pub(super) fn needs_filter(read: &PartitionRead, request: &ReadRequest, version: i16) -> bool {
-    let is_old_consumer = version <= VERSION_MAX && request.up_to != ReadLimit::Acknowledged;
+    let is_old_consumer = version <= VERSION_MAX && request.up_to != ReadLimit::Shared;
     let needs_order = version == KAFKAJS_VERSION && read.aborted.as_ref().is_some_and(|aborted| aborted.len() > 1);
     is_old_consumer && (needs_order || may_be_in(&read.slice.data, request.offset, version))
 }
