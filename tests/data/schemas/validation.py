@@ -59,6 +59,7 @@ def rejections(cluster):
         check(text in result["error_message"], result["error_message"])
     guid = uuid.UUID(cluster[2].registry.get("/subjects/strict-value/versions/1")["guid"])
     same(expect(topic.send(b"bare", key=b"any", headers=[(b"__value_schema_id", b"\1" + guid.bytes)]))["base_offset"], 1)
+    same([error_of(topic.send(value, producer=(7, 0, sequence))) for sequence, value in enumerate([b"{}", own])], [INVALID, "NONE"])
     same({error_of(it) for it in topic.pipeline([topic.request(framed(1000 + n, b"")) for n in range(20)])}, {INVALID})
     for flag in ("", "?permanent=true"):
         expect(topic.send(own))

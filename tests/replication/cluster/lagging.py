@@ -1,9 +1,11 @@
 """Followers that stop fetching. Broker sessions do not expire in this cluster, so only leaders can shrink an ISR."""
 
 from contextlib import closing
+from copy import copy
 
 from tests.harness.checks import check
-from tests.replication.cluster.topics import EARLIEST, LATEST, Topic, expect, retried
+from tests.replication.cluster.reassignments import move
+from tests.replication.cluster.topics import EARLIEST, LATEST, PREFERRED, Topic, expect, retried
 from tests.replication.cluster.transactions import TRANSACTION_KEY, RawProducer, check_committed, coordinator_of
 
 PROPERTIES = {"broker.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 4_000}
@@ -104,10 +106,26 @@ def first_batch(cluster):
     cluster.start()
 
 
+def first_leader(cluster):
+    """the first leader asks an unknown producer for a retry only if it has rejected an earlier batch"""
+    topic = Topic(cluster, "original", [2, 3])
+    topic.write("a")
+    early = copy(topic)
+    early.name = "early"
+    with closing(cluster[2].connect()) as connection:
+        expect(send_batch(connection, topic, 7, 5))
+        expect(send_batch(connection, early, 7, 0), "UNKNOWN_TOPIC_OR_PARTITION")
+        Topic(cluster, early.name, [2, 3]).write("a")
+        if cluster[2].kind == "yeoul":
+            expect(send_batch(connection, early, 7, 1), "NOT_LEADER_OR_FOLLOWER")
+        for sequence in (0, 1):
+            expect(send_batch(connection, early, 7, sequence))
+    early.check_values("a01")
+
+
 def forgotten_producer(cluster):
     """an unknown producer continues in the middle of its sequence only with a retry, because its first batch can be at another broker"""
-    topic = Topic(cluster, "forgotten", [2, 3])
-    topic.write("a")
+    topic = with_new_leader(cluster, "forgotten")
     with closing(cluster[2].connect()) as connection:
         for error in ["NOT_LEADER_OR_FOLLOWER", "NONE"] if cluster[2].kind == "yeoul" else ["NONE"]:
             for sequence in (5, 6):
@@ -118,8 +136,7 @@ def forgotten_producer(cluster):
 
 def unordered_connections(cluster):
     """an unknown producer keeps its order, although its batches arrive unordered on several connections"""
-    topic = Topic(cluster, "unordered", [2, 3])
-    topic.write("a")
+    topic = with_new_leader(cluster, "unordered")
     if cluster[2].kind == "yeoul":
         for sequence, error in [(2, "NOT_LEADER_OR_FOLLOWER"), (1, "NOT_LEADER_OR_FOLLOWER"), (2, "OUT_OF_ORDER_SEQUENCE_NUMBER")]:
             with closing(cluster[2].connect()) as connection:
@@ -131,8 +148,7 @@ def unordered_connections(cluster):
 
 def first_batch_of_transaction(cluster):
     """an unknown producer keeps its order in a transaction of version 1, whose first batch went to another broker"""
-    topic = Topic(cluster, "begun", [2, 3])
-    topic.write("a")
+    topic = with_new_leader(cluster, "begun")
     producer = RawProducer(topic)
     fields = producer.identity | {"topics": [{"name": topic.name, "partitions": [0]}]}
     coordinator = coordinator_of(cluster, topic.name, TRANSACTION_KEY)
@@ -147,10 +163,20 @@ def first_batch_of_transaction(cluster):
     check_committed(topic, *"a012")
 
 
+def with_new_leader(cluster, name):
+    """A topic with the record "a", whose leader has changed to broker 2."""
+    topic = Topic(cluster, name, [3, 2])
+    move(topic, [2, 3])
+    topic.elect(PREFERRED)
+    topic.wait_for(leader=2)
+    topic.write("a")
+    return topic
+
+
 def send_batch(connection, topic, producer_id, sequence):
     """The value of the record is its sequence number."""
     return connection.ask(*topic.produce_request(str(sequence), producer=(producer_id, 0, sequence)))["responses"][0]["partition_responses"][0]
 
 
 SCENARIOS = [shrink_and_grow, too_few_replicas, timeouts, overtaken_retry, gap_after_outage, forgotten_producer, unordered_connections,
-             first_batch, first_batch_of_transaction]
+             first_leader, first_batch_of_transaction, first_batch]

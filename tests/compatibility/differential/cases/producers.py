@@ -1,7 +1,5 @@
 """Idempotent producers: their ids, epochs and sequences."""
 
-from dataclasses import replace
-
 from tests.compatibility.differential.cases.logs import produce, read
 from tests.compatibility.differential.cases.produce import IDEMPOTENT
 from tests.compatibility.differential.script import Ask, Batch, Case, Sum, Topic
@@ -16,11 +14,6 @@ def init(**fields):
 def sent(epoch, sequence, *values, id="$producer"):
     """A batch of the producer."""
     return produce((0, Batch(*(values or ("a",)), producer=(id, epoch, sequence))))
-
-
-def retried(request):
-    """Compares the third response to a batch, which both brokers take for a duplicate. The case "a first attempt" compares the first."""
-    return *[replace(request, compared=False)] * 2, request
 
 
 def sequences(title, *batches):
@@ -43,10 +36,11 @@ CASES = [
     sequences("a gap", sent(0, 0), sent(0, 2)),
     sequences("a part of a batch again", sent(0, 0, "a", "b", "c"), sent(0, 1, "b", "c")),
     sequences("a batch again, but longer", sent(0, 0, "a", "b"), sent(0, 0, "a", "b", "c")),
-    Case("Produce", "a first attempt that does not begin at 0", Topic(), IDEMPOTENT, sent(0, 5), versions=range(7, 10)),
-    Case("Produce", "a gap behind an invalid first batch", Topic(configs={"max.message.bytes": "200"}), IDEMPOTENT,
+    sequences("a first sequence that is not 0", sent(0, 5), sent(0, 6), sent(0, 8)),
+    Case("Produce", "a gap behind a first batch that is too large", Topic(configs={"max.message.bytes": "200"}), IDEMPOTENT,
          sent(0, 0, "a" * 200), sent(0, 1), versions=range(7, 8)),
-    sequences("a first sequence that is not 0", *retried(sent(0, 5)), sent(0, 6), sent(0, 8)),
+    Case("Produce", "a gap behind an invalid first batch", Topic(configs={"cleanup.policy": "compact"}), IDEMPOTENT,
+         sent(0, 0), sent(0, 1), versions=range(7, 8)),
     sequences("a new epoch", sent(0, 0), sent(1, 0), sent(1, 1)),
     sequences("a new epoch that does not begin at 0", sent(0, 0), sent(1, 3)),
     sequences("an old epoch", sent(3, 0), sent(2, 0), sent(3, 1)),
@@ -56,7 +50,7 @@ CASES = [
     sequences("an epoch with a negative sequence below", sent(-2, -2)),
     sequences("an unknown id", sent(0, 0, id=987_654_321), sent(0, 1, id=987_654_321)),
     sequences("an id without epoch and sequence", sent(-1, -1)),
-    sequences("sequences after the largest one", *retried(sent(0, 2**31 - 1)), sent(0, 0), sent(0, 1)),
-    sequences("a batch across the largest sequence", *retried(sent(0, 2**31 - 2, "a", "b", "c")), sent(0, 1)),
+    sequences("sequences after the largest one", sent(0, 2**31 - 1), sent(0, 0), sent(0, 1)),
+    sequences("a batch across the largest sequence", sent(0, 2**31 - 2, "a", "b", "c"), sent(0, 1)),
     sequences("two producers", IDEMPOTENT, sent(0, 0), produce((0, Batch("b", producer=(Sum("$producer", -1), 0, 0)))), sent(0, 1)),
 ]

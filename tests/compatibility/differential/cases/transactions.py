@@ -5,7 +5,6 @@ from dataclasses import replace
 from tests.compatibility.differential.cases.coordinators import find
 from tests.compatibility.differential.cases.logs import fetch, list_offsets, produce, wanted
 from tests.compatibility.differential.cases.members import offsets, stable
-from tests.compatibility.differential.cases.producers import retried
 from tests.compatibility.differential.script import ONCE, Answer, Ask, Batch, Case, Sum, Topic, on_topic
 from tests.harness.batch import TRANSACTIONAL
 
@@ -107,7 +106,7 @@ CASES = [
          versions=PRODUCE_VERSIONS),
     case("Produce", "wrong transactional producers", write(transactional_id="unknown"), write(transactional_id=""), write(epoch=7),
          write(producer=Sum("$producer", 1)), versions=PRODUCE_VERSIONS),
-    case("Produce", "a transaction that does not begin at sequence 0", add(0, version=3), *retried(write(3)), versions=PRODUCE_VERSIONS),
+    case("Produce", "a transaction that does not begin at sequence 0", add(0, version=3), write(3), versions=PRODUCE_VERSIONS),
     case("Produce", "a batch behind a failed verification", write(), add(0, version=3), write(1), write(), versions=PRODUCE_VERSIONS),
     case("Produce", "two transactional producers", produce((0, batch()), (1, batch(epoch=1)), transactional_id="x@"), versions=ONCE),
     case("Produce", "a transaction beside other batches", produce((0, batch()), (1, Batch("b")), (2, batch()), transactional_id="x@"),

@@ -51,12 +51,7 @@ impl ProducerMemory {
 
     /// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.
     pub(crate) fn admit(&self, node: &Node, log: &Log, producer_id: i64, holder: &Holder) -> Result<(), ErrorCode> {
-        if log.has_producer(producer_id) { Ok(()) } else { self.admit_new(node, log, producer_id, holder) }
-    }
-
-    /// Like [`admit`](Self::admit), if the caller has asked the log already. A repeated call takes no further room.
-    pub(crate) fn admit_new(&self, node: &Node, log: &Log, producer_id: i64, holder: &Holder) -> Result<(), ErrorCode> {
-        self.lease(node, log, producer_id, holder, APPEND_WAIT_MS)
+        if log.has_producer(producer_id) { Ok(()) } else { self.lease(node, log, producer_id, holder, APPEND_WAIT_MS) }
     }
 
     /// Like [`admit`](Self::admit), for a partition of a transaction. Its marker adds the producer even without a batch.

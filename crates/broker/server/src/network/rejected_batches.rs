@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
 use host::threads::Mutex;
+use protocol::messages::produce_request::TopicProduceData;
 use protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Uuid};
@@ -38,9 +39,20 @@ impl Sequence {
         let of = |it: BatchHeader| Sequence { producer: (it.producer_id, it.producer_epoch), first: it.base_sequence };
         BatchHeader::parse(records).map(of).unwrap_or_default()
     }
+
+    fn is_after(self, other: Sequence) -> bool {
+        self.producer == other.producer && is_sequence_after(self.first, other.first)
+    }
 }
 
 impl Peer {
+    /// Whether the batch follows a rejected one on this connection, or the client can have sent it before a retry.
+    pub(crate) fn may_overtake(&self, topic: &TopicProduceData, index: i32, records: &[u8]) -> bool {
+        let partition = (hash(&topic.name, topic.topic_id), index);
+        let last = self.rejected_batches.0.get().and_then(|all| Some(all.lock().0.get(&partition)?.sequence));
+        self.can_reorder() || last.is_some_and(|last| Sequence::of(records).is_after(last))
+    }
+
     /// Notes the outcome of an append, and replaces an error that a retry can resolve.
     pub(crate) fn revise_gap(
         &self,
@@ -57,7 +69,7 @@ impl Peer {
     }
 
     /// Whether the client is known to send a new batch before its retries.
-    pub(crate) fn can_reorder(&self) -> bool {
+    fn can_reorder(&self) -> bool {
         self.software.get().is_some_and(Software::is_librdkafka)
     }
 
@@ -87,9 +99,7 @@ impl Rejections {
         let is_gap = error == ErrorCode::OutOfOrderSequenceNumber;
         let last = self.0.remove(&partition).filter(|last| last.sequence.producer == sequence.producer);
         let (revised, had_retry) = match last {
-            Some(last) if is_gap && is_sequence_after(sequence.first, last.sequence.first) => {
-                (last.error, last.had_retry)
-            }
+            Some(last) if is_gap && sequence.is_after(last.sequence) => (last.error, last.had_retry),
             Some(last) if is_gap && last.had_retry => return error,
             // This error uses up none of the producer's `retries`.
             _ if is_gap && can_reorder => (ErrorCode::NotLeaderOrFollower, true),

@@ -18,6 +18,11 @@ impl Log {
         self.writer.lock().producers.note_attempt(batch, leader_epoch, now_ms)
     }
 
+    /// Frees the place that [`note_attempt`](Log::note_attempt) keeps, if this batch has it.
+    pub fn forget_attempt(&self, batch: &BatchHeader) {
+        self.writer.lock().producers.forget_attempt(batch);
+    }
+
     /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch with
     /// [`Origin::Transaction`] and the result.
     ///

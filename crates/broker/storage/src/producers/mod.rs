@@ -197,6 +197,21 @@ impl Producers {
         needs_place.then(|| self.verifications.get_or_insert_default().note_attempt(batch, leader_epoch, now_ms))
     }
 
+    /// Frees the place of the producer's oldest batch, if this is that batch.
+    pub(crate) fn forget_attempt(&mut self, batch: &BatchHeader) {
+        if self.verifications.as_ref().is_some_and(|it| it.is_first(batch)) {
+            self.end_verification(batch);
+        }
+    }
+
+    fn end_verification(&mut self, batch: &BatchHeader) {
+        if let Some(verifications) = &mut self.verifications {
+            verifications.end(batch.producer_id);
+            // Only transactions need this memory again soon.
+            self.verifications.take_if(|it| it.count() == 0 && !batch.is_transactional());
+        }
+    }
+
     /// Returns whether the producer has a state or an unfinished verification.
     pub(crate) fn has_entry(&self, producer_id: i64) -> bool {
         self.has_state(producer_id)
@@ -299,11 +314,7 @@ impl Producers {
         if !batch.has_producer_id() {
             return None;
         }
-        if let Some(verifications) = &mut self.verifications {
-            verifications.record(batch);
-            // Only transactions need this memory again soon.
-            self.verifications.take_if(|it| it.count() == 0 && !batch.is_transactional());
-        }
+        self.end_verification(batch);
         let state = self.states.entry(batch.producer_id).or_insert_with(|| Box::new(ProducerState::new(batch)));
         let Some(marker) = marker else {
             // Other control batches do not belong to a transaction.

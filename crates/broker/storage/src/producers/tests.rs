@@ -277,3 +277,14 @@ fn the_first_append_frees_the_place_of_its_batch() {
     producers.record(&first, None);
     assert!(producers.verifications.is_none());
 }
+
+#[test]
+fn only_the_oldest_batch_gives_up_its_place() {
+    let (mut producers, first, second) =
+        (Producers::default(), batch(0, i32::MAX, 1, 0).header(), batch(0, 0, 1, 0).header());
+    producers.note_attempt(&first, 0, 0);
+    producers.forget_attempt(&second);
+    assert!(producers.check(&second, None, Origin::Client).is_err());
+    producers.forget_attempt(&first);
+    assert_eq!(producers.check(&second, None, Origin::Client), Ok(Admission::New));
+}

@@ -94,6 +94,11 @@ impl Verifications {
         self.0.entry(first.producer_id).or_insert_with(new)
     }
 
+    pub(super) fn is_first(&self, batch: &BatchHeader) -> bool {
+        let first = self.0.get(&batch.producer_id).map(|it| (it.first.epoch, it.first.sequence));
+        first == Some((batch.producer_epoch, batch.base_sequence))
+    }
+
     pub(super) fn count(&self) -> usize {
         self.0.len()
     }
@@ -107,7 +112,9 @@ impl Verifications {
     pub(super) fn check_first_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
         let BatchHeader { producer_id, base_sequence: sequence, .. } = *batch;
         match self.0.get(&producer_id) {
-            Some(Verification { first, .. }) if sequence > first.sequence || (first.is_v2 && sequence != 0) => {
+            Some(Verification { first, .. })
+                if is_sequence_after(sequence, first.sequence) || (first.is_v2 && sequence != 0) =>
+            {
                 Err(ProducerError::OutOfOrderSequence { producer_id, sequence, last: NO_SEQUENCE })
             }
             _ => Ok(()),
@@ -118,8 +125,8 @@ impl Verifications {
     ///
     /// A marker with the epoch of a version 2 write usually ends the previous transaction. But EndTxn 4 keeps the epoch, so the marker can
     /// also end the verified transaction. Only the coordinator can tell, so the leader must ask it again.
-    pub(super) fn record(&mut self, batch: &BatchHeader) {
-        self.0.remove(&batch.producer_id);
+    pub(super) fn end(&mut self, producer_id: i64) {
+        self.0.remove(&producer_id);
     }
 
     pub(super) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {

@@ -22,6 +22,7 @@ use bytes::BytesMut;
 use protocol::messages::produce_request::TopicProduceData;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse};
 use protocol::messages::{ProduceRequest, ProduceResponse};
+use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Message, Reader, Uuid};
 use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, Position};
 use tokio::sync::{Notify, oneshot};
@@ -313,7 +314,7 @@ fn split(
 fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mut Pass<'_>) -> BatchState {
     let Pass { broker, verification, now_ms, .. } = *pass;
     let info = AppendInfo { leader_epoch: partition.leader_epoch, now_ms, origin };
-    let size = records.len();
+    let (size, header) = (records.len(), BatchHeader::parse(&records).ok());
     let appended = match validation::append(broker, &partition, records, info) {
         (Err(AppendError::Frozen(records)), _) => return BatchState::Waiting(Pending { partition, records, origin }),
         (Err(AppendError::UnknownSchema(records)), faults) => {
@@ -332,6 +333,7 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
                 _ => error.code(),
             };
             partition.meter.produce_failed(code, size);
+            first_batch::note_failure(&partition, header, code);
             BatchState::Refused(PartitionProduceResponse {
                 error_code: code.code(),
                 ..append_error(&partition, index, &error)

@@ -60,10 +60,10 @@ impl Rules {
         let partition = self.find(broker, topic, index, &records)?;
         let is_unknown = |it: &BatchHeader| it.has_producer_id() && !partition.log.knows_sequence(it.producer_id);
         if let Some(header) = BatchHeader::parse(&records).ok().filter(is_unknown) {
-            broker.log_dirs.producers.admit_new(&broker.node, &partition.log, header.producer_id, &call.holder())?;
+            broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, &call.holder())?;
             // The log requires the sequence number 0 in a transaction of version 2.
             if !(header.is_transactional() && verification.as_ref().is_some_and(|it| it.api.is_v2())) {
-                first_batch::check(broker, call, &partition, &header)?;
+                first_batch::check(broker, &partition, &header, call.peer.may_overtake(topic, index, &records))?;
             }
         }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };

@@ -9,12 +9,12 @@ use bytes::BytesMut;
 use config::SubjectStrategy;
 use protocol::ErrorCode;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse};
-use protocol::records::{AcceptsId, SchemaCheck, SchemaFault};
+use protocol::records::{AcceptsId, BatchHeader, SchemaCheck, SchemaFault};
 use registry::wire::SchemaId;
 use storage::{AppendError, AppendInfo, Appended};
 
 use super::late_retry::append_or_find;
-use super::{BatchState, Pending, refused};
+use super::{BatchState, Pending, first_batch, refused};
 use crate::Broker;
 use crate::partitions::Partition;
 use crate::schemas::{self, Unavailable};
@@ -53,7 +53,9 @@ impl CatchUp {
             }
         };
         batch.partition.meter.produced();
-        batch.partition.meter.produce_failed(response.error_code.into(), batch.records.len());
+        let error = response.error_code.into();
+        batch.partition.meter.produce_failed(error, batch.records.len());
+        first_batch::note_failure(&batch.partition, BatchHeader::parse(&batch.records).ok(), error);
         BatchState::Refused(response)
     }
 }
