@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-pub(crate) use block::block_of;
+pub(crate) use block::{Overflow, block_of};
 pub(crate) use readers::Readers;
 
 /// A short tail grows by this many batches. Doubling would waste much memory in a broker with thousands of quiet logs.

@@ -24,6 +24,7 @@ use super::{ColdReads, ErasedTopic, LogDirOptions, SpaceLimits};
 use crate::TopicPartition;
 use crate::journal::Journal;
 use crate::log::Log;
+use crate::tail::Overflow;
 
 /// State that the logs of a directory share.
 pub(crate) struct Context {
@@ -87,10 +88,11 @@ const SMALL_TAILS_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct Budget {
     used_bytes: AtomicUsize,
     bytes_max: usize,
-    /// A log has released batches since the last checkpoint. All logs must follow, because they share frames.
+    /// A log has released batches. All logs must follow, because they share frames.
     is_releasing: AtomicBool,
     /// Batches that can be evicted, as a log and an end offset, from the oldest on.
     evictable: Mutex<VecDeque<(Weak<Log>, i64)>>,
+    pub(crate) overflow: Overflow,
 }
 
 impl Budget {
@@ -100,6 +102,7 @@ impl Budget {
             bytes_max,
             is_releasing: AtomicBool::new(false),
             evictable: Mutex::default(),
+            overflow: Overflow::default(),
         }
     }
 
@@ -112,7 +115,7 @@ impl Budget {
     }
 
     /// Returns the used bytes and the limit.
-    pub(super) fn usage(&self) -> (usize, usize) {
+    pub(crate) fn usage(&self) -> (usize, usize) {
         (self.used_bytes.load(Ordering::Acquire), self.bytes_max)
     }
 
@@ -124,7 +127,7 @@ impl Budget {
         self.used_bytes.load(Ordering::Acquire) > factor * SMALL_TAILS_BYTES.min(self.bytes_max / 4)
     }
 
-    /// Whether the logs must release the batches that no reader needs. Stays true until the end of the next checkpoint.
+    /// Whether the logs must release the batches that no reader needs. Stays true until a checkpoint has packed the others.
     pub(crate) fn must_release(&self) -> bool {
         let is_large = self.exceeds_small_size(1);
         self.is_releasing.fetch_or(is_large, Ordering::AcqRel) || is_large
@@ -136,10 +139,12 @@ impl Budget {
         logs.iter().for_each(|log| log.release_passed());
         self.is_releasing.store(false, Ordering::Release);
         let is_urgent = self.exceeds_small_size(2);
-        logs.iter().for_each(|log| log.pack_tail(is_urgent));
+        // Even a small tail can hold many frames.
+        let unpacked_logs = logs.iter().filter(|log| log.pack_tail(is_urgent)).count();
+        self.is_releasing.fetch_or(unpacked_logs > 0, Ordering::AcqRel);
         self.evictable.lock().retain(|(log, below)| log.upgrade().is_some_and(|log| !log.is_below_tail(below - 1)));
         // Readers also advance or leave after the last append, so a further checkpoint must follow.
-        if let Some(log) = logs.iter().find(|log| log.awaits_readers()).filter(|_| self.exceeds_small_size(1)) {
+        if let Some(log) = logs.iter().find(|log| log.awaits_readers()).filter(|_| self.must_release()) {
             log.mark_dirty();
         }
     }
