@@ -2,7 +2,7 @@
 //!
 //! In addition to Kafka's rules, an in-sync replica can remove itself with a [`withdrawal`], and a leader can ask for an [`epoch_renewal`].
 
-use metadata::{Image, LeaderRecovery, Partition, WITNESS_VERSION};
+use metadata::{Image, LeaderRecovery, Partition};
 use protocol::messages::alter_partition_request::{
     BrokerState, PartitionData as Proposal, TopicData as TopicProposals,
 };
@@ -19,6 +19,8 @@ use crate::{Context, Decision};
 const UNKNOWN_EPOCH: i64 = -1;
 /// Marks an [`epoch_renewal`], in place of the leader recovery state.
 const RENEWAL: i8 = -2;
+/// A controller registers this feature if it accepts an [`epoch_renewal`]. Its level stays 0.
+pub(crate) const RENEWAL_FEATURE: &str = "yeoul.epoch.renewals";
 
 /// Decides the proposals of a leader. Each partition has its own result, unless the broker epoch of the leader is stale.
 pub fn alter_partition(context: &Context<'_>, request: &AlterPartitionRequest) -> Decision<AlterPartitionResponse> {
@@ -125,10 +127,10 @@ fn withdraw(
     Ok(Decision { records: vec![change.into()], reply: accepted(proposal, &new) })
 }
 
-/// Whether all controllers accept an [`epoch_renewal`]. Only Yeoul registers the feature of the witness.
+/// Whether all controllers accept an [`epoch_renewal`]. Apache Kafka and older versions of Yeoul reject it.
 pub fn can_renew_epochs(image: &Image) -> bool {
     let mut controllers = image.cluster.controllers().peekable();
-    controllers.peek().is_some() && controllers.all(|it| it.features.iter().any(|known| known.name == WITNESS_VERSION))
+    controllers.peek().is_some() && controllers.all(|it| it.features.iter().any(|known| known.name == RENEWAL_FEATURE))
 }
 
 /// Returns the proposal with which a leader ends its epoch, and leads the same ISR in the next one. Apache Kafka rejects its empty ISR.

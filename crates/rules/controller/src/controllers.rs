@@ -1,16 +1,32 @@
 //! Registration of controllers (KIP-919).
 
+use config::BrokerConfig;
 use metadata::{Image, RECORD_FEATURES};
+use protocol::ErrorCode;
 use protocol::messages::controller_registration_request::{Feature, Listener};
 use protocol::messages::register_controller_record::{ControllerEndpoint, ControllerFeature};
 use protocol::messages::{
     ControllerRegistrationRequest, ControllerRegistrationResponse, MetadataRecord, RegisterControllerRecord,
     UnregisterControllerRecord, UnregisterControllerResponse,
 };
-use protocol::{ErrorCode, Uuid};
 
+use crate::alter_partition::RENEWAL_FEATURE;
 use crate::brokers::check_security_protocol;
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision, Refusal, pulse_feature};
+
+/// Returns the features for the registration of this controller.
+pub fn controller_features(config: &BrokerConfig) -> Vec<Feature> {
+    let feature = |(name, min_supported_version, max_supported_version): (&str, i16, i16)| Feature {
+        name: name.to_owned(),
+        min_supported_version,
+        max_supported_version,
+    };
+    metadata::registered_features(false)
+        .chain([(RENEWAL_FEATURE, 0, 1)])
+        .chain(pulse_feature(config))
+        .map(feature)
+        .collect()
+}
 
 /// Decides the registration of a controller. Returns no record if the registration is unchanged.
 pub fn controller_registration(
@@ -21,31 +37,15 @@ pub fn controller_registration(
         let (error_code, error_message) = (error.code(), Some(message));
         return Decision::unchanged(ControllerRegistrationResponse { error_code, error_message, ..Default::default() });
     }
-    let range = |known: &Feature| feature((&known.name, known.min_supported_version, known.max_supported_version));
     let record = RegisterControllerRecord {
         controller_id: request.controller_id,
         incarnation_id: request.incarnation_id,
         end_points: request.listeners.iter().cloned().map(endpoint).collect(),
-        features: request.features.iter().map(range).collect(),
+        features: request.features.iter().cloned().map(feature).collect(),
         ..Default::default()
     };
     let reply = ControllerRegistrationResponse { error_message: Some(String::new()), ..Default::default() };
     Decision { records: unless_known(image, record), reply }
-}
-
-/// Registers the controller of a single node. Returns no record if the registration is unchanged, or if `metadata.version` has none.
-pub fn register_controller(
-    image: &Image,
-    controller_id: i32,
-    incarnation_id: Uuid,
-    end_points: Vec<ControllerEndpoint>,
-) -> Decision<()> {
-    if !image.features.metadata_version().has_controller_registrations() {
-        return Decision::unchanged(());
-    }
-    let features = metadata::registered_features(false).map(feature).collect();
-    let record = RegisterControllerRecord { controller_id, incarnation_id, end_points, features, ..Default::default() };
-    Decision { records: unless_known(image, record), reply: () }
 }
 
 /// Removes the registration of a controller, so that its supported feature levels no longer limit upgrades.
@@ -103,6 +103,6 @@ fn endpoint(Listener { name, host, port, security_protocol }: Listener) -> Contr
     ControllerEndpoint { name, host, port, security_protocol }
 }
 
-fn feature((name, min_supported_version, max_supported_version): (&str, i16, i16)) -> ControllerFeature {
-    ControllerFeature { name: name.to_owned(), min_supported_version, max_supported_version }
+fn feature(Feature { name, min_supported_version, max_supported_version }: Feature) -> ControllerFeature {
+    ControllerFeature { name, min_supported_version, max_supported_version }
 }

@@ -40,7 +40,7 @@
 //!
 //! # A single node
 //! A single node has no sessions and no followers. It calls the steps of a registration directly, so that they share one flush:
-//! [`register_controller`], [`fence_broker`], [`register_broker`], [`set_online_directories`], [`cordon_directories`], [`unfence_broker`].
+//! [`controller_registration`], [`fence_broker`], [`register_broker`], [`set_online_directories`], [`cordon_directories`], [`unfence_broker`].
 //! A cluster must not call them, because they do not end the leader epochs of the previous process.
 //!
 //! # Tests
@@ -96,7 +96,7 @@ pub use alter_partition::{alter_partition, can_renew_epochs, epoch_renewal, with
 pub use bootstrap::bootstrap;
 pub use brokers::{Registration, fence_broker, register_broker, unfence_broker};
 pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_address};
-pub use controllers::{controller_registration, register_controller, unregister_controller};
+pub use controllers::{controller_features, controller_registration, unregister_controller};
 pub use create_partitions::{create_partitions, store_growths};
 pub use create_topics::create_topics;
 pub use delegation_tokens::{NewToken, TokenChange, create_token, expire_token, remove_expired_tokens, renew_token};

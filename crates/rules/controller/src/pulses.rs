@@ -38,14 +38,16 @@ pub fn pulse_feature(config: &BrokerConfig) -> Option<(&'static str, i16, i16)> 
     (!config.values().is_set(BROKER_SESSION_TIMEOUT_MS)).then_some((FEATURE, 0, 1))
 }
 
-/// Whether the cluster has several brokers, and all its nodes have registered the [feature](pulse_feature).
+/// Whether the cluster has several brokers and a third node, and all its nodes have registered the [feature](pulse_feature).
 pub fn uses_pulses(image: &Image) -> bool {
     let cluster = &image.cluster;
-    // A node that has started alone has the feature only in the registration of its broker.
-    let has_it_as_broker = |id| cluster.broker(id).is_some_and(|it| it.features.iter().any(|it| it.name == FEATURE));
+    // Neither of two machines can replace the other early, so neither must count as isolated early.
+    let has_third_node = cluster.brokers_and_witness().nth(2).is_some()
+        || cluster.controllers().any(|it| cluster.broker(it.controller_id).is_none());
     cluster.brokers().nth(1).is_some()
+        && has_third_node
         && image.features.metadata_version().has_controller_registrations()
-        && cluster.nodes_without(FEATURE).all(has_it_as_broker)
+        && cluster.nodes_without(FEATURE).next().is_none()
 }
 
 /// What one node knows about the silence of other nodes. All keys are node ids.

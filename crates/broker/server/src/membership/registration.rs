@@ -6,10 +6,9 @@ use std::time::Duration;
 use config::Listener;
 use controller::pulse_feature;
 use metadata::Image;
-use protocol::ErrorCode;
 use protocol::messages::broker_registration_request::{Feature, Listener as Endpoint};
-use protocol::messages::register_controller_record::ControllerEndpoint;
 use protocol::messages::{BrokerRegistrationRequest, ControllerRegistrationRequest, controller_registration_request};
+use protocol::{ErrorCode, Uuid};
 use storage::StorageError;
 
 use super::{Incarnation, stored_epoch};
@@ -72,36 +71,30 @@ pub(crate) async fn prepare(
     quorum::spawn_blocking(prepare).await.unwrap_or(Ok(()))
 }
 
-/// Builds a controller's endpoints.
-pub(super) fn controller_endpoints(bound: &[Listener]) -> Vec<ControllerEndpoint> {
-    let endpoint = |listener: &Listener| ControllerEndpoint {
+/// Builds a controller's registration.
+pub(super) fn of_controller(
+    node: &Node,
+    incarnation_id: Uuid,
+    advertised: &[Listener],
+) -> ControllerRegistrationRequest {
+    let endpoint = |listener: &Listener| controller_registration_request::Listener {
         name: listener.name.clone(),
         host: listener.host.clone(),
         port: listener.port,
         security_protocol: listener.protocol.id(),
     };
-    bound.iter().map(endpoint).collect()
-}
-
-fn of_controller(node: &Node, incarnation: Incarnation, advertised: &[Listener]) -> ControllerRegistrationRequest {
-    let listener = |ControllerEndpoint { name, host, port, security_protocol }| {
-        controller_registration_request::Listener { name, host, port, security_protocol }
-    };
-    let feature = |(name, min_supported_version, max_supported_version): (&str, i16, i16)| {
-        controller_registration_request::Feature { name: name.to_owned(), min_supported_version, max_supported_version }
-    };
     ControllerRegistrationRequest {
-        controller_id: incarnation.node_id,
-        incarnation_id: incarnation.id,
-        listeners: controller_endpoints(advertised).into_iter().map(listener).collect(),
-        features: metadata::registered_features(false).chain(pulse_feature(&node.config())).map(feature).collect(),
+        controller_id: node.id,
+        incarnation_id,
+        listeners: advertised.iter().map(endpoint).collect(),
+        features: controller::controller_features(&node.config()),
         ..Default::default()
     }
 }
 
 /// Registers this controller as soon as `metadata.version` allows it (KIP-919).
 pub(crate) async fn register_controller(node: Arc<Node>, incarnation: Incarnation, advertised: Vec<Listener>) {
-    let request = of_controller(&node, incarnation, &advertised);
+    let request = of_controller(&node, incarnation.id, &advertised);
     let is_due = |image: &Image| {
         image.features.metadata_version().has_controller_registrations()
             && image.cluster.controller(node.id).is_none_or(|known| known.incarnation_id != request.incarnation_id)

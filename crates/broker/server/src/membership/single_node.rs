@@ -28,9 +28,9 @@ pub(crate) async fn register(
 ) -> Result<(), StartError> {
     let (id, cluster_id, incarnation_id) = (node.id, &node.cluster_id, request.incarnation_id);
     let cordoned = directories.ids_of(&node.config().logs.cordoned_dirs);
-    let end_points = registration::controller_endpoints(controllers);
-    let controller =
-        node.change(|context, _| controller::register_controller(context.image, id, incarnation_id, end_points));
+    let of_controller = registration::of_controller(node, incarnation_id, controllers);
+    // An old `metadata.version` rejects this registration, and needs none.
+    let controller = node.change(|context, _| controller::controller_registration(context.image, &of_controller));
     // The previous process with this node id has ended, because this process holds the lock of the log directory.
     let fenced = node.change(|context, _| match context.image.cluster.broker(id) {
         Some(known) => controller::fence_broker(context.image, id, known.broker_epoch),

@@ -195,7 +195,9 @@ fn an_unchanged_controller_is_registered_once() {
     let mut register = |incarnation: u8| {
         let mut count = 0;
         cluster.run(|context| {
-            let decision = register_controller(context.image, 1, Uuid([incarnation; 16]), Vec::new());
+            let request =
+                ControllerRegistrationRequest { incarnation_id: Uuid([incarnation; 16]), ..Default::default() };
+            let decision = controller_registration(context.image, &request);
             count = decision.records.len();
             decision
         });
@@ -210,5 +212,5 @@ fn old_metadata_versions_get_no_transaction_and_no_controller_registration() {
     let formatted = metadata::bootstrap_features(metadata::MetadataVersion(12));
     assert_eq!(bootstrap(formatted.clone(), &cluster.config), formatted);
     cluster.apply(&formatted);
-    assert_eq!(register_controller(cluster.image(), 1, Uuid([1; 16]), Vec::new()).records, []);
+    assert_eq!(controller_registration(cluster.image(), &Default::default()).records, []);
 }

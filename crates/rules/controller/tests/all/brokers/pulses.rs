@@ -125,21 +125,35 @@ fn the_successor_of_a_silent_controller_needs_one_round() {
     assert_eq!(nodes.run(1, without(1)), [1]);
 }
 
+/// Returns whether the cluster uses pulses afterwards.
+fn register_broker(shell: &mut Shell, id: i32, setting: Option<&'static str>) -> bool {
+    let mut request = registration(id, shell.next_offset as u64, -1);
+    request.features.extend(pulse_feature(&config(setting)).map(|(name, min, max)| Feature {
+        name: name.into(),
+        min_supported_version: min,
+        max_supported_version: max,
+    }));
+    assert_eq!(shell.register(&request).error_code, 0);
+    uses_pulses(shell.image())
+}
+
+#[test]
+fn two_brokers_use_pulses_only_beside_a_third_node() {
+    let mut shell = Shell::new(&[]);
+    assert_eq!([1, 2].map(|id| register_broker(&mut shell, id, None)), [false, false]);
+    for (controller_id, expected) in [(1, false), (2, false), (9, true)] {
+        let features = controller::controller_features(&config(None));
+        let request = ControllerRegistrationRequest { controller_id, features, ..Default::default() };
+        shell.run(|_, context, _| controller_registration(context.image, &request));
+        assert_eq!(uses_pulses(shell.image()), expected, "with controller {controller_id}");
+    }
+}
+
 #[test]
 fn one_node_with_its_own_session_timeout_or_of_another_program_ends_the_pulses() {
     let mut shell = Shell::new(&[]);
-    let mut register = |id, setting| {
-        let mut request = registration(id, shell.next_offset as u64, -1);
-        request.features.extend(pulse_feature(&config(setting)).map(|(name, min, max)| Feature {
-            name: name.into(),
-            min_supported_version: min,
-            max_supported_version: max,
-        }));
-        assert_eq!(shell.register(&request).error_code, 0);
-        uses_pulses(shell.image())
-    };
-    let steps = [(1, None), (2, None), (3, Some("broker.session.timeout.ms")), (3, None)];
-    assert_eq!(steps.map(|(id, setting)| register(id, setting)), [false, true, false, true]);
+    let steps = [(1, None), (2, None), (3, None), (3, Some("broker.session.timeout.ms")), (3, None)];
+    assert_eq!(steps.map(|(id, setting)| register_broker(&mut shell, id, setting)), [false, false, true, false, true]);
     let other = ControllerRegistrationRequest { controller_id: 9, ..Default::default() };
     shell.run(|_, context, _| controller_registration(context.image, &other));
     assert!(!uses_pulses(shell.image()));

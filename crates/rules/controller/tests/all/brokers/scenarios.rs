@@ -317,14 +317,20 @@ fn only_the_leader_renews_its_epoch_and_a_repeated_request_changes_nothing() {
 }
 
 #[test]
-fn leaders_cannot_count_on_a_renewal_beside_an_unknown_controller_or_apache_kafka() {
+fn leaders_cannot_count_on_a_renewal_beside_an_unknown_or_older_controller_or_apache_kafka() {
     let mut shell = three_replicas();
     assert!(!controller::can_renew_epochs(shell.image()));
-    shell.run(|_, context, _| controller::register_controller(context.image, 8, protocol::Uuid::ZERO, Vec::new()));
-    assert!(controller::can_renew_epochs(shell.image()));
-    let kafka = protocol::messages::ControllerRegistrationRequest { controller_id: 9, ..Default::default() };
-    shell.run(|_, context, _| controller::controller_registration(context.image, &kafka));
-    assert!(!controller::can_renew_epochs(shell.image()));
+    let steps = [(8, None), (9, Some("yeoul.")), (9, Some("yeoul.epoch.renewals")), (9, None)];
+    for (controller_id, missing) in steps {
+        shell.run(|_, context, _| {
+            let mut features = controller::controller_features(context.config);
+            features.retain(|it| missing.is_none_or(|prefix| !it.name.starts_with(prefix)));
+            let request =
+                protocol::messages::ControllerRegistrationRequest { controller_id, features, ..Default::default() };
+            controller::controller_registration(context.image, &request)
+        });
+        assert_eq!(controller::can_renew_epochs(shell.image()), missing.is_none(), "without {missing:?}");
+    }
 }
 
 #[test]
