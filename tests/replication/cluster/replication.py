@@ -1,7 +1,9 @@
 """A replica returns with a log that differs from the leader's log. Each scenario then elects that replica and reads its records."""
 
+from contextlib import closing
+
 from tests.harness.checks import check
-from tests.replication.cluster.topics import EARLIEST, NO_LEADER, Topic, expect, retried
+from tests.replication.cluster.topics import EARLIEST, NO_LEADER, PREFERRED, Topic, expect, retried
 
 PROPERTIES = {"log.cleaner.backoff.ms": 200, "log.cleaner.dedupe.buffer.size": 1 << 21}
 
@@ -136,4 +138,19 @@ def idle_partition(cluster):
     idle.check_values("b", start=1)
 
 
-SCENARIOS = [idle_partition, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]
+def parked_consumer(cluster):
+    """a change of the leader ends the wait of a consumer without a session, whose partition is parked"""
+    topic = Topic(cluster, "parked", [1, 2])
+    topic.write("a")
+    # In version 10, a follower serves no consumer.
+    fields = {"topics": [{"topic": topic.name, "partitions": [{"fetch_offset": 1, "partition_max_bytes": 1 << 20}]}], "min_bytes": 1}
+    with closing(cluster[1].connect()) as consumer:
+        for _ in range(20):
+            expect(consumer.ask("Fetch", 10, fields)["responses"][0]["partitions"][0])
+        consumer.send("Fetch", 10, {**fields, "max_wait_ms": 600_000})
+        cluster[1].ask("AlterPartitionReassignments", 0, {"topics": [{"name": topic.name, "partitions": [{"replicas": [2, 1]}]}]})
+        expect(topic.elect(PREFERRED))
+        expect(consumer.receive()["responses"][0]["partitions"][0], "NOT_LEADER_OR_FOLLOWER")
+
+
+SCENARIOS = [idle_partition, parked_consumer, diverged_leader, behind_log_start, deleted_records, replaced_disk, compacted, recreated, idempotence]

@@ -662,6 +662,7 @@ impl Service for Requests {
     fn closed(&self, peer: &Peer) {
         self.broker.meters.connections_changed(peer.listener, -1);
         self.broker.api.client_metrics.forget_connection(peer.connection_id);
+        self.broker.partitions.fetch_sessions.disconnect(peer.connection_id);
         Deliveries::with_sessions(&self.broker, |sessions| sessions.disconnect(peer.connection_id));
         if self.broker.node.listener_kind(peer.listener) == Listener::Controller {
             active_controller::connection_closed(&self.broker.node, &self.broker.membership, peer.connection_id);

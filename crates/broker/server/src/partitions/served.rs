@@ -1,6 +1,6 @@
 //! The partitions that this broker leads or follows, and their logs.
 
-use std::ops::Range;
+use std::ops::{DerefMut, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -154,12 +154,15 @@ impl Partition {
     }
 }
 
+type Topics = HashMap<Uuid, Vec<Option<Arc<Partition>>>>;
+
 /// The partitions by topic and number. The lock for reading is never held during disk access.
 ///
 /// A change of an entry wakes the watchers of its log, because a fetch session does not look up its parked partitions.
 #[derive(Default)]
 pub(crate) struct ServedPartitions {
-    topics: RwLock<HashMap<Uuid, Vec<Option<Arc<Partition>>>>>,
+    topics: RwLock<Topics>,
+    generation: AtomicU64,
     /// The counts of partitions that this broker no longer serves, so that the broker's totals never decrease.
     past: Mutex<PartitionCounts>,
     pub(crate) isr_changes: IsrChanges,
@@ -180,6 +183,17 @@ impl IsrChanges {
 }
 
 impl ServedPartitions {
+    /// Returns a number that rises with each change. The result of a later lookup is current until then.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    fn change(&self) -> impl DerefMut<Target = Topics> {
+        let topics = self.topics.write();
+        self.generation.fetch_add(1, Ordering::AcqRel);
+        topics
+    }
+
     /// Returns a partition that this broker leads.
     pub(crate) fn get(&self, topic_id: Uuid, number: i32) -> Option<Arc<Partition>> {
         self.in_any_role(topic_id, number).filter(|partition| partition.leads)
@@ -216,7 +230,7 @@ impl ServedPartitions {
 
     pub(crate) fn put(&self, topic_id: Uuid, number: i32, partition: Arc<Partition>) {
         let Ok(index) = usize::try_from(number) else { return };
-        let mut topics = self.topics.write();
+        let mut topics = self.change();
         let topic = topics.entry(topic_id).or_default();
         if topic.len() <= index {
             topic.resize(index + 1, None);
@@ -238,7 +252,7 @@ impl ServedPartitions {
 
     pub(crate) fn remove(&self, topic_id: Uuid, number: i32) {
         let Ok(index) = usize::try_from(number) else { return };
-        let mut topics = self.topics.write();
+        let mut topics = self.change();
         let Some(removed) = topics.get_mut(&topic_id).and_then(|topic| topic.get_mut(index)?.take()) else { return };
         self.keep_counts([&*removed]);
         drop(topics);
@@ -279,7 +293,7 @@ impl ServedPartitions {
 
     /// Removes and returns the partitions whose logs are in this directory.
     pub(crate) fn remove_in(&self, log_dir: &Arc<LogDir>) -> Vec<Arc<Partition>> {
-        let mut topics = self.topics.write();
+        let mut topics = self.change();
         let slots = topics.values_mut().flatten();
         let is_there = |slot: &&mut Option<Arc<Partition>>| {
             slot.as_ref().is_some_and(|partition| Arc::ptr_eq(&partition.log_dir, log_dir))
@@ -293,10 +307,10 @@ impl ServedPartitions {
 
     /// Frees the entry of a topic whose partitions were removed.
     pub(crate) fn remove_topic(&self, topic_id: Uuid) {
-        self.topics.write().remove(&topic_id);
+        self.change().remove(&topic_id);
     }
 
     pub(crate) fn clear(&self) {
-        self.topics.write().clear();
+        self.change().clear();
     }
 }

@@ -1,11 +1,12 @@
 //! Fetch (KIP-227, KIP-320, KIP-392, KIP-516, KIP-951): responds when enough records are available or the maximum wait time has passed.
 //!
-//! 1. The fetch session determines the partitions, and skips those that are idle. A consumer reads the others up to the high watermark.
+//! 1. The fetch session determines the partitions, and skips those that are idle. Without a session, the broker skips the idle
+//!    partitions of the connection. A consumer reads the others up to the high watermark.
 //! 2. New records come from the tail. Older records come from segment files. `sendfile` sends them if they are in the page cache.
 //! 3. Otherwise `network::cold` reads them with large direct reads, ahead of the socket. While the journal writes, these reads are smaller
 //!    and take turns with it.
 //! 4. If there are fewer bytes than the client requested, the request waits (`delayed`). New records only add to its sum of bytes. When
-//!    there are enough, the broker reads the partitions again.
+//!    there are enough, the broker reads the partitions again, except for those that are still idle.
 //! 5. Records below the local start come from the tier (`tiered`).
 
 use std::io;
@@ -17,7 +18,7 @@ use authorizer::checks;
 use futures::future::OptionFuture;
 use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ErrorCode, Records, Uuid};
+use protocol::{ErrorCode, Records};
 use quorum::watch;
 use replica::{EpochEnd, FetchPosition, FollowerFetch};
 use storage::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
@@ -30,8 +31,8 @@ use crate::api::{Call, Handle, new_leaders};
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::fetch_sessions::{
-    Changes, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription, TopicKey, follower_id,
-    remembered_bytes,
+    Changes, Conditions, INITIAL_EPOCH, Owner, PartitionKey, Plan, RequestedPartition, SentPartition, Subscription,
+    TopicKey, follower_id, remembered_bytes,
 };
 use crate::partitions::tier::{Loading, TierReader, TierUse};
 use crate::partitions::{Partition, PartitionRead};
@@ -54,16 +55,13 @@ impl Handle for FetchRequest {
         if follower_id(&self).is_some() {
             call.exempt_from_quotas();
         }
-        let draw = broker.node.host.random.next_u64();
         let uptime_ms = broker.node.host.clock.uptime_ms();
         let access = call.access(broker);
         if follower_id(&self).is_some() && access.allows(checks::fetch::FOLLOWER, "") {
             call.peer.is_follower.store(true, Ordering::Relaxed);
             broker.node.health.note_contact(uptime_ms);
         }
-        let slot = &call.slot();
-        let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
-        let plan = match broker.partitions.fetch_sessions.begin(&self, call.version, owner, uptime_ms, draw) {
+        let plan = match plan(broker, &call, &access, &self, uptime_ms) {
             Ok(plan) => plan,
             Err(error) => {
                 return call.done(&FetchResponse { error_code: error.code(), ..Default::default() });
@@ -84,6 +82,40 @@ impl Handle for FetchRequest {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
             read => Started::Waiting(Box::pin(fetch.run(read))),
         }
+    }
+}
+
+fn plan(
+    broker: &Broker,
+    call: &Call,
+    access: &Access,
+    request: &FetchRequest,
+    uptime_ms: i64,
+) -> Result<Plan, ErrorCode> {
+    let (sessions, slot) = (&broker.partitions.fetch_sessions, &call.slot());
+    if let Some(mut known) = sessions.take_sessionless(request, slot, || conditions(broker, call, access, request)) {
+        return Ok(Plan {
+            partitions: known.unpark(read_limit(request), true),
+            sessionless: Some(known),
+            ..Plan::default()
+        });
+    }
+    // A random number costs a system call.
+    let draw = if request.session_epoch == INITIAL_EPOCH { broker.node.host.random.next_u64() } else { 0 };
+    let owner = Owner { principal: &call.peer.identity.principal, slot, acl_fingerprint: access.fingerprint() };
+    sessions.begin(request, call.version, owner, uptime_ms, draw)
+}
+
+fn conditions(broker: &Broker, call: &Call, access: &Access, request: &FetchRequest) -> Conditions {
+    let (acl_fingerprint, served_generation) = (access.fingerprint(), broker.partitions.served.generation());
+    Conditions { acl_fingerprint, served_generation, version: call.version, rack: request.rack_id.clone() }
+}
+
+fn read_limit(request: &FetchRequest) -> ReadLimit {
+    match follower_id(request) {
+        Some(_) => ReadLimit::Shared,
+        None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
+        None => ReadLimit::HighWatermark,
     }
 }
 
@@ -120,42 +152,42 @@ struct Target {
 }
 
 impl Target {
-    /// Finds the partition. The request of a follower also tells the leader which records the follower has.
+    /// Finds the partition.
     fn new(
         broker: &Broker,
         call: &Call,
         access: &Access,
         request: &FetchRequest,
         key: PartitionKey,
-        mut requested: RequestedPartition,
+        requested: RequestedPartition,
     ) -> Target {
         let is_nearest_allowed = nearest::is_allowed(call, request);
         let found =
             check_permission(access, request, &key).and_then(|()| find(broker, call, request, &key, &requested));
-        let noted = match (&found, follower_id(request)) {
-            (Ok(partition), Some(id)) => {
-                note_follower(partition, id, request.replica_state.replica_epoch, &mut requested)
-            }
-            _ => Ok(None),
-        };
         let preferred = |partition: &Arc<Partition>| {
             nearest::preferred_replica(broker, call, &request.rack_id, partition, requested.fetch_offset)
         };
         let preferred_replica = found.as_ref().ok().filter(|_| is_nearest_allowed).and_then(preferred);
-        Target {
-            key,
-            requested,
-            partition: noted.and(found),
-            diverging: noted.ok().flatten(),
-            preferred_replica,
-            is_withheld: false,
+        Target { key, requested, partition: found, diverging: None, preferred_replica, is_withheld: false }
+    }
+
+    /// Tells the leader which records a follower has.
+    fn note_position(&mut self, request: &FetchRequest) {
+        let (Ok(partition), Some(id)) = (&self.partition, follower_id(request)) else { return };
+        match note_follower(partition, id, request.replica_state.replica_epoch, &mut self.requested) {
+            Ok(diverging) => self.diverging = diverging,
+            Err(error) => self.partition = Err(error),
         }
+    }
+
+    fn has_records(&self, up_to: ReadLimit) -> bool {
+        self.partition.as_ref().is_ok_and(|found| self.requested.fetch_offset < found.log.readable_end(up_to))
     }
 
     /// Reports the changes of a partition whose reader has all records.
     fn subscribe(&self, changes: &Changes, up_to: ReadLimit) -> Option<Subscription> {
         let (partition, key, changes) = (self.partition.as_ref().ok()?, self.key.clone(), Arc::clone(changes));
-        let watch = partition.log.watch(Arc::new(move || changes.put(key.clone(), ())));
+        let watch = partition.log.watch_up_to(up_to, Arc::new(move || changes.put(key.clone(), ())));
         // The next request of the session can have another isolation level.
         let has_all =
             self.requested.fetch_offset == partition.log.readable_end(up_to).max(partition.log.high_watermark());
@@ -209,7 +241,7 @@ struct Fetch {
 enum Wakeup {
     /// The fetch has enough records, its time has passed, it is hurried, or the broker is stopping.
     Respond,
-    /// An idle partition of the session has changed.
+    /// An idle partition has changed.
     IdlePartition,
 }
 
@@ -225,7 +257,7 @@ struct Bounds {
 impl Bounds {
     /// Whether the response for a follower is full enough. Searching the files of all partitions for a batch that fits would only delay it.
     fn is_nearly_reached(self, bytes: usize, partition_bytes_max: usize) -> bool {
-        self.up_to == ReadLimit::Acknowledged && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
+        self.up_to == ReadLimit::Shared && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
     }
 }
 
@@ -267,20 +299,16 @@ impl Fetch {
         let partitions = std::mem::take(&mut plan.partitions).into_iter();
         let targets = partitions.map(|(key, requested)| Target::new(broker, &call, access, &request, key, requested));
         let mut targets: Vec<Target> = targets.collect();
+        targets.iter_mut().for_each(|target| target.note_position(&request));
         let throttled = follower_id(&request).and_then(|follower| Throttled::apply(broker, follower, &mut targets));
         let delay = throttled.as_ref().and_then(|throttled| throttled.delay).unwrap_or(Duration::MAX);
         let size = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
-        let up_to = match follower_id(&request) {
-            Some(_) => ReadLimit::Acknowledged,
-            None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
-            None => ReadLimit::HighWatermark,
-        };
         let admitted_max = call.throttle.as_ref().and_then(|throttle| throttle.fetch_bytes_max()).unwrap_or(usize::MAX);
         let bytes_max = size(request.max_bytes).min(broker.node.config().limits.fetch_bytes_max).min(admitted_max);
         Fetch {
             targets: Arc::new(targets),
             throttled,
-            bounds: Bounds { bytes_max, up_to, version: call.version },
+            bounds: Bounds { bytes_max, up_to: read_limit(&request), version: call.version },
             call,
             plan,
             acl_fingerprint: access.fingerprint(),
@@ -313,7 +341,7 @@ impl Fetch {
     /// Whether the response can be sent without waiting.
     fn is_complete_with(&self, reading: &Reading) -> bool {
         // A session can consist of parked partitions only.
-        let is_empty = self.targets.is_empty() && !self.plan.is_incremental;
+        let is_empty = self.targets.is_empty() && !self.plan.is_incremental && self.plan.sessionless.is_none();
         self.wait_max.is_zero() || is_empty || reading.bytes >= self.bytes_min || reading.is_urgent()
     }
 
@@ -361,18 +389,22 @@ impl Fetch {
         }
     }
 
-    /// Waits until the fetch must respond. The parked partitions of a consumer join the fetch when they change.
+    /// Waits until the fetch must respond. Parked partitions join the fetch when they change.
     async fn wait(&mut self, reading: Reading, deadline: Instant) {
         let delayed = DelayedFetch::new(self.bounds.up_to, self.bytes_min);
         let downloads = Vec::from_iter(reading.downloads().cloned());
         let mut watches = delayed.watch(&self.targets, reading);
-        // A follower must send a new request. Its old position could return it to the ISR after its disk has failed.
-        while self.wait_for(&delayed, &downloads, deadline).await == Wakeup::IdlePartition
-            && follower_id(&self.request).is_none()
-        {
-            let unparked = Arc::new(self.unpark_changed());
-            let reading = read_anywhere(&self.broker, &unparked, self.bounds).await;
+        loop {
+            let wakeup = self.wait_for(&delayed, &downloads, deadline).await;
+            let unparked = self.unpark_changed(&wakeup);
             Arc::make_mut(&mut self.targets).extend_from_slice(&unparked);
+            let has_enough = self.bytes_min <= 1 && unparked.iter().any(|it| it.has_records(self.bounds.up_to));
+            // A follower must send a new request. Its old position could return it to the ISR after its disk has failed.
+            if wakeup == Wakeup::Respond || has_enough || follower_id(&self.request).is_some() {
+                return;
+            }
+            let unparked = Arc::new(unparked);
+            let reading = read_anywhere(&self.broker, &unparked, self.bounds).await;
             if reading.is_urgent() {
                 return;
             }
@@ -380,11 +412,22 @@ impl Fetch {
         }
     }
 
-    fn unpark_changed(&self) -> Vec<Target> {
-        let unparked = self.plan.session.iter().flat_map(|session| session.lock().unpark_changed());
-        let access = self.call.access(&self.broker);
+    fn unpark_changed(&mut self, wakeup: &Wakeup) -> Vec<Target> {
+        let Fetch { broker, call, request, plan, bounds, .. } = self;
+        let access = call.access(broker);
+        let mut unparked = plan.session.as_ref().map(|session| session.lock().unpark_changed()).unwrap_or_default();
+        if let Some(known) = &mut plan.sessionless {
+            let holds = known.check(&conditions(broker, call, &access, request));
+            unparked = known.unpark(bounds.up_to, !holds || *wakeup == Wakeup::Respond);
+        }
+        if follower_id(request).is_some() {
+            // Only the next request can apply the throttle, or move a witness without records past the history.
+            let is_unlimited = || broker.node.config().replication.leader_throttled_rate.is_none();
+            unparked.retain(|(_, requested)| requested.last_fetched_epoch >= 0 && is_unlimited());
+        }
         unparked
-            .map(|(key, requested)| Target::new(&self.broker, &self.call, &access, &self.request, key, requested))
+            .into_iter()
+            .map(|(key, requested)| Target::new(broker, call, &access, request, key, requested))
             .collect()
     }
 
@@ -392,6 +435,7 @@ impl Fetch {
         let _waiting = Counted::new(&self.broker.meters.waiting_fetches);
         let begun = Instant::now();
         let changes = self.plan.session.as_ref().map(|session| session.lock().changes());
+        let changes = changes.as_ref().or(self.plan.sessionless.as_ref().map(|known| &known.changes));
         let wakeup = tokio::select! {
             biased;
             () = delayed.completed() => Wakeup::Respond,
@@ -399,7 +443,7 @@ impl Fetch {
             () = tokio::time::sleep_until(deadline) => Wakeup::Respond,
             () = self.call.peer.hurried() => Wakeup::Respond,
             _ = self.stopping.wait_for(|stopping| *stopping) => Wakeup::Respond,
-            Some(()) = OptionFuture::from(changes.as_ref().map(|changes| changes.filled())) => Wakeup::IdlePartition,
+            Some(()) = OptionFuture::from(changes.map(|changes| changes.filled())) => Wakeup::IdlePartition,
         };
         self.awaited += begun.elapsed();
         wakeup
@@ -416,7 +460,7 @@ impl Fetch {
         self.call.respond(&response).noting(|notes| notes.awaited = self.awaited)
     }
 
-    fn respond(&self, reading: Reading) -> Done {
+    fn respond(&mut self, reading: Reading) -> Done {
         if self.call.throttle.as_ref().is_some_and(|throttle| !throttle.admit_fetch(reading.bytes)) {
             return self.respond_throttled();
         }
@@ -433,8 +477,15 @@ impl Fetch {
                     Ok(read) => partition_data(target.key.1, read, file_options, &mut files),
                     Err(error) => refused(target, error),
                 };
-                topic_of(&mut response, &target.key.0).partitions.push(data);
+                match &mut self.plan.sessionless {
+                    Some(known) => known.note(&target.key, target.partition.as_ref().ok(), data),
+                    None => topic_of(&mut response, &target.key.0).partitions.push(data),
+                }
             }
+        }
+        if let Some(mut known) = self.plan.sessionless.take() {
+            response.responses = known.take_responses(self.bounds.up_to);
+            self.broker.partitions.fetch_sessions.keep_sessionless(self.call.peer.connection_id, known);
         }
         new_leaders::add_to_fetch(&self.broker, &self.call, &mut response);
         self.call.respond_with_files(&response, &files).noting(|notes| {
@@ -472,8 +523,9 @@ impl Fetch {
                 return None;
             }
         };
+        partition.log.note_reader(self.call.peer.address, slice.end_offset().unwrap_or(target.requested.fetch_offset));
         // As in Kafka, the bytes for followers do not count as consumed.
-        meter.fetched(if self.bounds.up_to == ReadLimit::Acknowledged { 0 } else { slice.data.len() });
+        meter.fetched(if self.bounds.up_to == ReadLimit::Shared { 0 } else { slice.data.len() });
         let in_file = match &slice.data {
             SliceData::Empty => return None,
             SliceData::Memory(_) => false,
@@ -500,7 +552,8 @@ impl Fetch {
         let sent: Vec<_> = sent.map(|(target, read)| (target.key.clone(), sent_partition(read))).collect();
         let mut session = session.lock();
         let changed = session.note(&sent);
-        session.park_idle(sent.iter().map(|(key, _)| key), |index, changes| {
+        let was_woken = reading.bytes > 0 && !self.awaited.is_zero();
+        session.park_idle(sent.iter().map(|(key, _)| key), was_woken, |index, changes| {
             self.targets[index].subscribe(changes, self.bounds.up_to)
         });
         if self.plan.is_incremental { changed } else { vec![true; self.targets.len()] }
@@ -585,7 +638,7 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
     // The rules of the replica have already checked a follower's position.
-    let has_epoch = bounds.up_to != ReadLimit::Acknowledged && last_fetched_epoch >= 0;
+    let has_epoch = bounds.up_to != ReadLimit::Shared && last_fetched_epoch >= 0;
     let epoch_end = has_epoch.then(|| reader.cached_end_of_epoch(partition, last_fetched_epoch, offset)).transpose();
     let diverging = match (target.diverging, epoch_end) {
         (Some(EpochEnd { epoch, end_offset }), _) => Some(EpochEndOffset { epoch, end_offset }),
@@ -646,14 +699,9 @@ fn sent_partition(read: &Result<Read, ErrorCode>) -> SentPartition {
 
 /// Returns the topic's entry in the response. Consecutive partitions of a topic share one entry.
 fn topic_of<'a>(response: &'a mut FetchResponse, key: &TopicKey) -> &'a mut FetchableTopicResponse {
-    let (topic, topic_id) = match key {
-        TopicKey::Name(name) => (&**name, Uuid::ZERO),
-        TopicKey::Id(id) => ("", *id),
-    };
     let responses = &mut response.responses;
-    if responses.last().is_none_or(|last| last.topic != topic || last.topic_id != topic_id) {
-        let topic = topic.to_owned();
-        responses.push(FetchableTopicResponse { topic, topic_id, ..Default::default() });
+    if responses.last().is_none_or(|last| (&*last.topic, last.topic_id) != key.fields()) {
+        responses.push(key.response());
     }
     let last = responses.len() - 1;
     &mut responses[last]

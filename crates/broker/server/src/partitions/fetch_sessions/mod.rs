@@ -1,9 +1,10 @@
 //! Fetch sessions (KIP-227): the broker remembers what a client fetches, so that requests and responses contain only changes. Pure,
-//! except for the task in `expiry`: the caller passes the time and random numbers.
+//! except for `sessionless` and the task in `expiry`: the caller passes the time and random numbers.
 
 pub(crate) mod expiry;
 
 mod parking;
+mod sessionless;
 
 use std::sync::Arc;
 
@@ -12,10 +13,12 @@ use host::threads::Mutex;
 use indexmap::IndexMap;
 use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::FetchPartition;
+use protocol::messages::fetch_response::FetchableTopicResponse;
 use protocol::{ErrorCode, Principal, Uuid};
 use quota::{Slot, slot_to_free};
 
 pub(crate) use self::parking::{Changes, Subscription};
+pub(crate) use self::sessionless::{Conditions, Sessionless};
 use crate::security::client_state::{Lease, Table};
 
 /// The first version that identifies topics by id.
@@ -36,6 +39,22 @@ const PARTITION_OVERHEAD_BYTES: usize = 160;
 pub(crate) enum TopicKey {
     Name(Arc<str>),
     Id(Uuid),
+}
+
+impl TopicKey {
+    /// Returns the name and the id for a response. One of them is empty.
+    pub(crate) fn fields(&self) -> (&str, Uuid) {
+        match self {
+            TopicKey::Name(name) => (name, Uuid::ZERO),
+            TopicKey::Id(id) => ("", *id),
+        }
+    }
+
+    /// Returns the topic's entry in a response, without partitions.
+    pub(crate) fn response(&self) -> FetchableTopicResponse {
+        let (topic, topic_id) = self.fields();
+        FetchableTopicResponse { topic: topic.to_owned(), topic_id, partitions: Vec::new() }
+    }
 }
 
 /// A topic and a partition number.
@@ -136,9 +155,12 @@ pub(crate) struct Session {
 }
 
 /// A request, completed from its session.
+#[derive(Default)]
 pub(crate) struct Plan {
     /// None for a client without a session.
     pub(crate) session: Option<Arc<Mutex<Session>>>,
+    /// The parked partitions of a consumer without a session.
+    pub(crate) sessionless: Option<Box<Sessionless>>,
     /// The id of the session, or 0.
     pub(crate) session_id: i32,
     /// Whether the response omits unchanged partitions.
@@ -152,12 +174,14 @@ pub(crate) struct FetchSessions {
     sessions_max: usize,
     table: Arc<Table>,
     sessions: Mutex<HashMap<i32, Arc<Mutex<Session>>>>,
+    /// By connection id. A fetch takes its entry until it responds.
+    sessionless: Mutex<HashMap<u64, Box<Sessionless>>>,
 }
 
 impl FetchSessions {
     /// Creates an empty cache for this many sessions (`max.incremental.fetch.session.cache.slots`).
     pub(crate) fn new(sessions_max: usize, table: Arc<Table>) -> FetchSessions {
-        FetchSessions { sessions_max, table, sessions: Mutex::default() }
+        FetchSessions { sessions_max, table, sessions: Mutex::default(), sessionless: Mutex::default() }
     }
 
     /// Finds or creates the session of a request. `draw` is a random number for the id of a new session.
@@ -178,7 +202,7 @@ impl FetchSessions {
             let session =
                 if make { self.make(&partitions, version, owner, uptime_ms, follower_id(request), draw) } else { None };
             let session_id = session.as_ref().map_or(0, |session| session.lock().id);
-            return Ok(Plan { session, session_id, is_incremental: false, partitions });
+            return Ok(Plan { session, session_id, partitions, ..Plan::default() });
         }
         self.resume(request, version, owner, uptime_ms)
     }
@@ -190,6 +214,7 @@ impl FetchSessions {
 
     /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can still continue.
     pub(crate) fn release_unused(&self, uptime_ms: i64) {
+        let _dropped_without_lock = std::mem::take(&mut *self.sessionless.lock());
         self.sessions.lock().retain(|_, session| {
             let mut session = session.lock();
             let is_unused = uptime_ms.saturating_sub(session.last_used_ms) > UNUSED_MIN_MS;
@@ -238,10 +263,10 @@ impl FetchSessions {
         drop(session);
         if is_empty {
             self.sessions.lock().remove(&request.session_id);
-            return Ok(Plan { session: None, session_id: 0, is_incremental: false, partitions });
+            return Ok(Plan::default());
         }
         let session_id = request.session_id;
-        Ok(Plan { session: Some(shared), session_id, is_incremental: true, partitions })
+        Ok(Plan { session: Some(shared), session_id, is_incremental: true, partitions, sessionless: None })
     }
 
     fn make(

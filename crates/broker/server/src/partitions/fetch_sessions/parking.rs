@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::{PartitionKey, Remembered, RequestedPartition, Session};
 use crate::node::inbox::Inbox;
 
-/// The first record of a parked partition costs a follower an additional round trip, so busy partitions must not be parked.
+/// Each change of a parked partition ends the wait of a follower, also a new high watermark. So its busy partitions must not be parked.
 pub(super) const IDLE_RESPONSES: u8 = 16;
 /// Shrinking a smaller map saves no time.
 const CAPACITY_MIN: usize = 16;
@@ -21,10 +21,11 @@ pub(crate) type Subscription = Box<dyn Send>;
 
 impl Session {
     /// Watches and parks idle partitions after a response. `keys` are the partitions of the plan. `watch` receives an index into them, and
-    /// returns `None` if the partition has more to send.
+    /// returns `None` if the partition has more to send. `was_woken` says that records have ended the wait of this fetch.
     pub(crate) fn park_idle<'a>(
         &mut self,
         keys: impl Iterator<Item = &'a PartitionKey>,
+        was_woken: bool,
         watch: impl Fn(usize, &Changes) -> Option<Subscription>,
     ) {
         self.parked.extend(self.partitions.extract_if(.., |_, known| known.subscription.is_some()));
@@ -35,8 +36,10 @@ impl Session {
         if self.parked.capacity() > 4 * self.parked.len().max(CAPACITY_MIN) {
             self.parked.shrink_to_fit();
         }
+        // Such a consumer fetches for each new record.
+        let idle_min = if was_woken && self.follower_id.is_none() { 1 } else { IDLE_RESPONSES };
         for (index, key) in keys.enumerate() {
-            if let Some(known) = self.partitions.get_mut(key).filter(|known| known.idle_responses >= IDLE_RESPONSES) {
+            if let Some(known) = self.partitions.get_mut(key).filter(|known| known.idle_responses >= idle_min) {
                 known.subscription = watch(index, &self.changes);
             }
         }

@@ -144,7 +144,7 @@ fn fetch_idle(sessions: &FetchSessions, request: &FetchRequest, watches: &Arc<()
     let mut session = plan.session.as_ref().unwrap().lock();
     let keys = || plan.partitions.iter().map(|(key, _)| key);
     session.note(&Vec::from_iter(keys().map(|key| (key.clone(), sent(5, false)))));
-    session.park_idle(keys(), |_, _| Some(Box::new(Arc::clone(watches))));
+    session.park_idle(keys(), false, |_, _| Some(Box::new(Arc::clone(watches))));
     drop(session);
     plan
 }

@@ -1,4 +1,4 @@
-//! A fetch session skips its idle partitions. The metric of the fetch requests counts each partition that a fetch reads.
+//! A fetch skips its idle partitions, with or without a session. The metric of the fetch requests counts each partition that it reads.
 
 use protocol::ErrorCode;
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -7,9 +7,12 @@ use protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest
 use server::Server;
 
 use crate::http::{metrics_with, value};
+use crate::support::transactor::Transactor;
 use crate::support::{Client, batch, fetch, produce, start_with_http};
 
 const PARTITIONS: i32 = 50;
+/// Enough to park a partition. Reading the metrics after each fetch would be slow.
+const IDLE_FETCHES: usize = 18;
 const READS: &str = "kafka_server_brokertopicmetrics_totalfetchrequests_total";
 const A_FETCH_WAITS: &str = "{delayedOperation=\"Fetch\"} 1";
 
@@ -59,7 +62,10 @@ impl Consumer {
 
     /// Fetches until a fetch reads no partition.
     async fn idle(&mut self) {
-        for _ in 0..100 {
+        for _ in 0..5 {
+            for _ in 0..IDLE_FETCHES {
+                assert_eq!(self.fetch(FetchRequest::default()).await, []);
+            }
             let before = self.reads().await;
             assert_eq!(self.fetch(FetchRequest::default()).await, []);
             if self.reads().await == before {
@@ -73,6 +79,44 @@ impl Consumer {
         self.send(FetchRequest { max_wait_ms: 60_000, min_bytes: min_bytes as i32, ..Default::default() }).await;
         metrics_with(&self.server, A_FETCH_WAITS).await;
     }
+
+    /// Sends a request without a session. A new connection, which has no parked partitions, must get the same response.
+    async fn compare(&mut self, request: &FetchRequest) {
+        let response = self.client.request(request, 12).await;
+        assert_eq!(response, Client::connect(&self.server).await.request(request, 12).await);
+    }
+
+    /// Repeats a request without a session until it reads no partition.
+    async fn park(&mut self, request: &FetchRequest) {
+        for _ in 0..5 {
+            for _ in 0..IDLE_FETCHES {
+                self.client.request(request, 12).await;
+            }
+            let before = self.reads().await;
+            self.client.request(request, 12).await;
+            if self.reads().await == before {
+                return self.compare(request).await;
+            }
+        }
+        panic!("each fetch reads idle partitions");
+    }
+
+    async fn park_and_wait(&mut self, request: &FetchRequest) {
+        self.park(request).await;
+        self.client.send(&FetchRequest { max_wait_ms: 600_000, ..request.clone() }, 12).await;
+        metrics_with(&self.server, A_FETCH_WAITS).await;
+    }
+}
+
+/// Returns a request for all partitions. Partition 7 is at this offset.
+fn without_session(offset: i64) -> FetchRequest {
+    let topics = (0..PARTITIONS).flat_map(|number| fetch("t", number, if number == 7 { offset } else { 0 }, 0).topics);
+    FetchRequest { topics: topics.collect(), min_bytes: 1, ..Default::default() }
+}
+
+fn deletion_of_first_record() -> DeleteRecordsRequest {
+    let partitions = vec![DeleteRecordsPartition { partition_index: 7, offset: 1 }];
+    DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }], timeout_ms: 60_000 }
 }
 
 #[tokio::test]
@@ -96,9 +140,7 @@ async fn a_session_reports_a_new_log_start_and_the_deletion_of_an_idle_partition
     consumer.fetch(fetch("t", 7, 1, 0)).await;
     consumer.idle().await;
 
-    let partitions = vec![DeleteRecordsPartition { partition_index: 7, offset: 1 }];
-    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
-    admin.request(&DeleteRecordsRequest { topics, timeout_ms: 60_000 }, 2).await;
+    admin.request(&deletion_of_first_record(), 2).await;
     // The log directory reports the deletion to the session before it reports a later append.
     consumer.begin_to_wait(1).await;
     admin.request(&produce("t", 8, batch("v", None)), 9).await;
@@ -111,5 +153,88 @@ async fn a_session_reports_a_new_log_start_and_the_deletion_of_an_idle_partition
     let deletion = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
     assert_eq!(admin.request(&deletion, 5).await.responses[0].error_code, 0);
     assert_eq!(consumer.receive().await[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
+    consumer.server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_session_that_wakes_for_each_record_soon_parks_the_partition_again() {
+    let (mut consumer, mut producer) = Consumer::start().await;
+    let before = consumer.reads().await;
+    for number in 1..=10 {
+        consumer.send(fetch("t", number - 1, i64::from(number > 1), 600_000)).await;
+        metrics_with(&consumer.server, A_FETCH_WAITS).await;
+        producer.request(&produce("t", number, batch("v", None)), 9).await;
+        assert_eq!(consumer.receive().await[0].partition_index, number);
+    }
+    assert!(consumer.reads().await - before <= 30.0);
+    consumer.server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn without_a_session_a_waiting_fetch_reads_only_the_partitions_that_receive_records() {
+    let (mut consumer, mut producer) = Consumer::start().await;
+    let size = batch("v", None).len();
+    for (offset, numbers) in [(0, &[7][..]), (1, &[7, 7, 30])] {
+        let bytes = numbers.len() * size;
+        consumer.park_and_wait(&FetchRequest { min_bytes: bytes as i32, ..without_session(offset) }).await;
+        let before = consumer.reads().await;
+        for number in numbers {
+            producer.request(&produce("t", *number, batch("v", None)), 9).await;
+        }
+        let fetched = consumer.receive().await;
+        assert!(fetched.iter().map(|data| data.partition_index).eq(0..PARTITIONS));
+        assert_eq!(fetched.iter().map(|data| data.records.len()).sum::<usize>(), bytes);
+        assert_eq!(consumer.reads().await - before, offset as f64 + 1.0);
+    }
+    consumer.server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn without_a_session_parking_changes_no_response_to_another_request() {
+    let (mut consumer, mut producer) = Consumer::start().await;
+    producer.request(&produce("t", 7, batch("v", None)), 9).await;
+    let changes: [fn(&mut FetchRequest); 11] = [
+        |request| request.topics.rotate_left(1),
+        |request| request.topics.reverse(),
+        |request| drop(request.topics.drain(2..5)),
+        |request| request.topics.clear(),
+        |request| request.topics.extend(fetch("t", 7, 0, 0).topics),
+        |request| request.topics[9].topic = "unknown".into(),
+        |request| request.topics[7].partitions[0].fetch_offset = 0,
+        |request| request.topics[7].partitions[0].fetch_offset = 2,
+        |request| request.topics[7].partitions[0].current_leader_epoch = 5,
+        |request| request.topics[7].partitions[0].last_fetched_epoch = 5,
+        |request| request.isolation_level = 1,
+    ];
+    for change in changes {
+        let mut request = without_session(1);
+        consumer.park(&request).await;
+        change(&mut request);
+        consumer.compare(&request).await;
+        consumer.compare(&request).await;
+    }
+    consumer.server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn without_a_session_a_parked_partition_shows_transactions_and_deletions() {
+    let (mut consumer, admin) = Consumer::start().await;
+    let mut transactor = Transactor::init(admin, "x").await.unwrap();
+    let committed = |offset| FetchRequest { isolation_level: 1, ..without_session(offset) };
+    consumer.park(&committed(0)).await;
+    transactor.write("t", 7).await.unwrap();
+    consumer.park_and_wait(&committed(0)).await;
+    transactor.commit().await.unwrap();
+    assert_eq!(consumer.receive().await[7].last_stable_offset, 2);
+
+    consumer.park(&committed(2)).await;
+    transactor.client.request(&deletion_of_first_record(), 2).await;
+    consumer.park_and_wait(&committed(2)).await;
+    let deletion = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 60_000, ..Default::default() };
+    transactor.client.request(&deletion, 5).await;
+    assert!(consumer.receive().await.iter().any(|data| data.error_code == ErrorCode::UnknownTopicOrPartition.code()));
+    assert_eq!(transactor.client.create_topic("t", PARTITIONS).await, 0);
+    transactor.client.request(&produce("t", 8, batch("v", None)), 9).await;
+    consumer.compare(&committed(2)).await;
     consumer.server.stop().await.unwrap();
 }

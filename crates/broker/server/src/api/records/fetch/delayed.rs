@@ -61,12 +61,20 @@ impl FirstRead {
 }
 
 impl AwaitedPartition {
-    fn new(partition: &Arc<Partition>, read: &Read, requested: RequestedPartition) -> AwaitedPartition {
+    fn new(
+        partition: &Arc<Partition>,
+        read: &Read,
+        requested: RequestedPartition,
+        bytes_min: usize,
+    ) -> AwaitedPartition {
         let (slice, end, bytes_max) = (&read.slice, read.slice.readable_end, requested.bytes_max);
         // A slice that ends earlier is full, because the next batch does not fit.
         let is_full = slice.end_offset().is_some_and(|slice_end| slice_end < end);
         let bytes = if is_full { bytes_max.max(read.bytes) } else { read.bytes };
-        let end = ReadableEnd { offset: end, position: partition.log.bytes_before(end) };
+        // If any record is enough, the fetch need not search the tail for positions.
+        let counts_bytes = bytes_min > bytes_max.min(1);
+        let end =
+            ReadableEnd { offset: end, position: if counts_bytes { partition.log.bytes_before(end) } else { None } };
         let first_read = FirstRead { end, bytes, bytes_max };
         AwaitedPartition {
             partition: Arc::clone(partition),
@@ -83,7 +91,7 @@ impl AwaitedPartition {
             return None;
         }
         let offset = log.readable_end(up_to);
-        let is_new = offset != self.first_read.end.offset;
+        let is_new = offset != self.first_read.end.offset && self.first_read.end.position.is_some();
         let end = ReadableEnd { offset, position: if is_new { log.bytes_before(offset) } else { None } };
         let available = self.first_read.available_bytes(end)?;
         // Several threads can report the same log, not necessarily in order.
@@ -102,7 +110,12 @@ impl DelayedFetch {
         // New records add nothing for a reader that waits for the tier.
         let awaited = awaited.filter(|(_, read)| read.as_ref().is_ok_and(|read| read.loading.is_none()));
         let partitions = awaited.filter_map(|(target, read)| {
-            Some(AwaitedPartition::new(target.partition.as_ref().ok()?, read.as_ref().ok()?, target.requested))
+            Some(AwaitedPartition::new(
+                target.partition.as_ref().ok()?,
+                read.as_ref().ok()?,
+                target.requested,
+                self.bytes_min,
+            ))
         });
         partitions.map(|partition| self.watch_partition(partition)).collect()
     }
@@ -111,7 +124,7 @@ impl DelayedFetch {
         self.available_bytes.fetch_add(awaited.first_read.bytes, Ordering::AcqRel);
         let (this, log) = (Arc::clone(self), Arc::clone(&awaited.partition.log));
         let note_change = Arc::new(move || this.note_change(&awaited));
-        let watch = log.watch(note_change.clone());
+        let watch = log.watch_up_to(self.up_to, note_change.clone());
         // The log may have changed since the first read.
         note_change();
         watch
