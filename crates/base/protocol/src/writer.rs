@@ -283,7 +283,9 @@ impl Writer {
     /// Writes the collected tagged fields.
     pub(crate) fn tags(&mut self, tags: Tags) {
         self.uvarint(tags.count);
-        self.buf.extend_from_slice(&tags.fields.into_bytes());
+        if tags.count > 0 {
+            self.buf.extend_from_slice(&tags.fields.into_bytes());
+        }
     }
 
     /// Writes an empty list of tagged fields.

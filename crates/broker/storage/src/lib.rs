@@ -67,7 +67,8 @@
 //! | `yeoul-parallel` | up to 7 for each step | flush or truncate many logs at once |
 //! | `yeoul-cleaner-N` | shared by all directories | compacts one log at a time |
 //!
-//! Appends, reads, truncations and retention run on the caller's thread. Callbacks run on the threads that write, so they must not block.
+//! Appends, reads, truncations and retention run on the caller's thread, and so does a [write in place](LogDir::write_in_place).
+//! Callbacks run on the threads that write, so they must not block.
 //!
 //! # Locks
 //! Each log has its own locks, and [`Log`](Log#locks) states their order. Two of them divide the work. `writer` orders the appends, and

@@ -64,6 +64,7 @@ impl OpenDirectory {
 
     /// Must be called within a tokio runtime.
     pub(crate) fn new(id: Uuid, dir: Arc<LogDir>) -> OpenDirectory {
+        super::writes_in_place::enable(&dir);
         let acknowledgements = Acknowledgements::start(Arc::clone(&dir));
         OpenDirectory { id, dir, acknowledgements, truncating: Arc::default() }
     }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `directories`, `replica_log` | choose the directory of a partition, and find its log |
 //! | `log_settings` | converts settings for `storage` (pure) |
-//! | `acknowledgements` | waits for the journal |
+//! | `acknowledgements`, `writes_in_place` | wait for the journal, or write it on an idle broker |
 //! | `producer_memory`, `producer_expiry` | limit and expire the producer ids in the logs |
 //! | `retention`, `journal_watch` | tasks that delete old records, and that report a stuck journal |
 
@@ -16,6 +16,7 @@ pub(crate) mod producer_expiry;
 pub(crate) mod producer_memory;
 pub(crate) mod replica_log;
 pub(crate) mod retention;
+mod writes_in_place;
 
 use std::sync::Arc;
 

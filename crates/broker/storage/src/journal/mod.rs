@@ -4,6 +4,8 @@
 //! The space of a frame is reused once the segments contain its entries. The ring starts small and grows in zeroed steps, because writes to
 //! blocks that were written before are fast.
 //!
+//! On an idle broker, the thread that appends can also write: see [`in_place`].
+//!
 //! After a crash, [`scan`] reads the frames in order. Released frames keep their bytes until a [wipe].
 
 mod blocks;
@@ -11,6 +13,7 @@ mod entry;
 mod file;
 mod folder;
 mod frame;
+mod in_place;
 mod layout;
 mod lost_superblock;
 mod queue;
@@ -23,8 +26,8 @@ mod wipe;
 mod writer;
 
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use host::threads::{Condvar, Mutex, MutexGuard, channel};
@@ -45,6 +48,7 @@ use ring::Ring;
 use scan::Unreadable;
 use waiters::Waiters;
 use wipe::WrittenBlocks;
+use writer::Writer;
 
 /// A position in the journal: the number of an entry, counted from 1 over all logs of a log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,6 +70,9 @@ pub struct Journal {
     file: Arc<dyn File>,
     path: std::path::PathBuf,
     limits: JournalLimits,
+    /// Held by the thread that writes. Acquire it before all other locks.
+    writer: Mutex<Writer>,
+    offer: OnceLock<in_place::Offer>,
     queue: Mutex<Queue>,
     /// Whether the queue rejects any entries. Readable without the lock of the queue.
     is_refusing: AtomicBool,
@@ -235,6 +242,8 @@ impl Journal {
             file,
             path,
             limits,
+            writer: Mutex::new(Writer::new()),
+            offer: OnceLock::new(),
             queue: Mutex::new(Queue::starting_after(durable)),
             is_refusing: AtomicBool::new(false),
             arrived: Condvar::new(),
@@ -350,8 +359,9 @@ impl Journal {
             append.records.len() <= self.records_bytes_max(),
             "an entry is larger than the ring can get, and would stop the journal"
         );
-        self.queue.lock().push_admitted(append);
-        self.arrived.notify_one();
+        let mut queue = self.queue.lock();
+        queue.push_admitted(append);
+        self.request_write(queue);
     }
 
     /// Returns whether the queue contains an append of a log.

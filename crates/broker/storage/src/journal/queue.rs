@@ -27,6 +27,8 @@ pub(super) struct Queue {
     /// Set while the disk is full. Only [essential](Entry::is_essential) entries are accepted then.
     pub(super) shortage: Option<StorageError>,
     pub(super) closing: bool,
+    /// Set while the journal's thread lets others write [in place](super::in_place).
+    pub(super) has_standby: bool,
     /// Set while the writer wipes the frames up to this entry.
     pub(super) wipe_up_to: Option<Lsn>,
     /// Producers that wait for their turn to append, with the size of their records.
@@ -45,6 +47,7 @@ impl Queue {
             refusal: None,
             shortage: None,
             closing: false,
+            has_standby: false,
             wipe_up_to: None,
             waiting: VecDeque::new(),
             turn_bytes: 0,
@@ -60,6 +63,11 @@ impl Queue {
             return Err(error.clone());
         }
         self.shortage.as_ref().filter(|_| !is_essential).map_or(Ok(()), |error| Err(error.clone()))
+    }
+
+    /// Returns whether the journal's thread has nothing to do.
+    pub(super) fn is_idle(&self) -> bool {
+        self.entries.is_empty() && self.wipe_up_to.is_none() && !self.closing
     }
 
     /// Returns the size of all appended records that are not being written yet.

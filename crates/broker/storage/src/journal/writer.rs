@@ -4,16 +4,31 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use host::Clock;
-use host::threads::unlocked;
+use host::threads::{MutexGuard, unlocked};
 use protocol::Uuid;
 
 use super::entry::EntryKind;
 use super::frame::{FrameBuffer, FrameHeader};
+use super::in_place::QUICK_WRITE_MAX;
 use super::layout::{Layout, frame_payload_bytes};
-use super::queue::QueuedEntry;
+use super::queue::{Queue, QueuedEntry};
 use super::ring::FrameMark;
 use super::{Journal, Lsn};
 use crate::StorageError;
+
+/// The right to write the journal, with the buffers for it.
+pub(super) struct Writer {
+    frame: FrameBuffer,
+    group: Group,
+    /// Whether the last write was quick, and no standby has begun since then.
+    was_quick: bool,
+}
+
+impl Writer {
+    pub(super) fn new() -> Writer {
+        Writer { frame: FrameBuffer::new(), group: Group { entries: Vec::new(), first_lsn: 0 }, was_quick: false }
+    }
+}
 
 /// Entries that are written together.
 struct Group {
@@ -60,14 +75,14 @@ impl From<StorageError> for NotWritten {
 impl Journal {
     /// Writes queued entries until the journal is [stopped](Journal::stop). Only one thread may call this.
     pub(crate) fn run(&self, clock: &dyn Clock) {
-        let mut frame = FrameBuffer::new();
-        let mut group = Group { entries: Vec::new(), first_lsn: 0 };
-        while self.next_group(&mut group, &mut frame) {
-            match self.write_group(&group, &mut frame, clock) {
-                Ok(()) => self.announce(&mut group),
-                Err(NotWritten::DiskFull(error)) => self.reject_nonessential(&mut group, error),
-                Err(NotWritten::Failed(error)) => self.fail(group.entries.drain(..), error),
+        let mut writer = self.writer.lock();
+        loop {
+            while std::mem::take(&mut writer.was_quick) && self.offer.get().is_some() {
+                self.stand_by(&mut writer);
             }
+            let (_, ring_bytes) = self.ring_usage();
+            let Some(queue) = self.await_entries() else { break };
+            self.write_next(&mut writer, queue, ring_bytes, clock);
         }
         self.has_ended.store(true, Ordering::Release);
         self.waiters.fail(&StorageError::Closed);
@@ -75,29 +90,45 @@ impl Journal {
         (self.callbacks.announced)();
     }
 
-    /// Waits for entries. A wipe uses this time, and gets at least one piece for each group. Returns `false` when the journal is closed.
-    fn next_group(&self, group: &mut Group, frame: &mut FrameBuffer) -> bool {
-        frame.restart(frame_payload_bytes(self.ring_usage().1));
+    /// Waits for entries. A wipe uses this time, and gets at least one piece for each group. Returns `None` when the journal is closed.
+    fn await_entries(&self) -> Option<MutexGuard<'_, Queue>> {
         let mut queue = self.queue.lock();
         loop {
             if let Some(up_to) = queue.wipe_up_to.filter(|_| !queue.closing) {
                 unlocked(&mut queue, || self.continue_wipe(up_to));
             }
             if !queue.entries.is_empty() {
-                break;
+                return Some(queue);
             }
             if queue.closing {
-                return false;
+                return None;
             }
-            if queue.wipe_up_to.is_none() {
+            if queue.is_idle() {
                 self.arrived.wait(&mut queue);
             }
         }
+    }
+
+    /// Writes the first entries of the queue, and announces their outcome.
+    pub(super) fn write_next(
+        &self,
+        writer: &mut Writer,
+        mut queue: MutexGuard<'_, Queue>,
+        ring_bytes: u64,
+        clock: &dyn Clock,
+    ) {
+        let (Writer { frame, group, was_quick }, begun) = (writer, clock.monotonic());
         group.first_lsn = self.durable().0 + 1;
-        queue.take(frame.free_bytes(), &mut group.entries);
+        queue.take(frame_payload_bytes(ring_bytes), &mut group.entries);
         self.begin_turns(queue);
         group.entries.iter_mut().for_each(|queued| queued.entry.omit_flushed());
-        true
+        let written = self.write_group(group, frame, clock);
+        *was_quick = clock.monotonic().saturating_sub(begun) <= QUICK_WRITE_MAX;
+        match written {
+            Ok(()) => self.announce(group),
+            Err(NotWritten::DiskFull(error)) => self.reject_nonessential(group, error),
+            Err(NotWritten::Failed(error)) => self.fail(group.entries.drain(..), error),
+        }
     }
 
     /// Writes a group as one frame, or as several if its only entry is too large for one.
@@ -159,7 +190,7 @@ impl Journal {
     }
 
     /// Waits until all frames of a group fit into the ring. This must happen before the first frame is written. The ring cannot release any
-    /// frame of an entry before the last one is written, so the group would otherwise wait for itself. Only this thread allocates frames,
+    /// frame of an entry before the last one is written, so the group would otherwise wait for itself. Only the writer allocates frames,
     /// so free space stays free until the group uses it.
     fn wait_for_space(&self, layout: Layout, is_essential: bool) -> Result<(), NotWritten> {
         let mut state = self.ring.lock();

@@ -24,6 +24,7 @@ pub struct World {
     disk: SimDisk,
     random: SeededRandom,
     options: LogDirOptions,
+    writes_in_place: bool,
     faults: Vec<Fault>,
     damages: Vec<Damage>,
     partitions: Vec<Partition>,
@@ -52,7 +53,16 @@ impl World {
         let options = settings::log_dir_options(&random);
         tracing::info!(?faults, ?damages, ?options, "a log directory");
         let partitions = (0..=random.below(3) as i32).map(|number| Partition::new(number, &random)).collect();
-        World { disk, random, options, faults, damages, partitions, damaged_files: Vec::new() }
+        World {
+            disk,
+            random,
+            options,
+            writes_in_place: seed % 4 == 3,
+            faults,
+            damages,
+            partitions,
+            damaged_files: Vec::new(),
+        }
     }
 
     /// Returns the trace of the disk.
@@ -72,6 +82,9 @@ impl World {
         let host = scheduled_host(&self.disk, self.random.next_u64());
         let (dir, report) = LogDir::open(host.clone(), DIR.as_ref(), self.options.clone())?;
         tracing::info!(%report, "the directory is open");
+        if self.writes_in_place {
+            dir.journal().offer_writes(Box::new(|| ()));
+        }
         let logs = self.partitions.iter().map(|partition| dir.create_log(&partition.id, partition.config.clone()));
         Ok(Process { logs: logs.collect::<Result<_, _>>()?, host, dir })
     }
@@ -154,6 +167,9 @@ impl World {
             0 => _ = partition.consume(log, random.below(partition.model.end() as u64) as i64),
             1..4 => sleep(Duration::from_micros(random.below(random.one_of(&[1_000, 20_000, 200_000])))),
             _ => partition.change(&process.dir, log, random),
+        }
+        if self.writes_in_place && !random.one_in(4) {
+            process.dir.write_in_place();
         }
     }
 

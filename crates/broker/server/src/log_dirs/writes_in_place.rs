@@ -1,0 +1,100 @@
+//! On an idle broker, the worker thread that has received a small batch also writes it to the journal, and then sends the response.
+//!
+//! A disk can hang in any write. So a worker writes only while another one is free to take over the sockets and the timers.
+
+use std::sync::Arc;
+
+use storage::LogDir;
+use tokio::runtime::{Handle, RuntimeMetrics};
+
+/// Accepts the offers of a directory's journal. Must be called within a tokio runtime.
+pub(super) fn enable(log_dir: &Arc<LogDir>) {
+    let (runtime, weak) = (Handle::current(), Arc::downgrade(log_dir));
+    if runtime.metrics().num_workers() == 1 {
+        return;
+    }
+    log_dir.journal().offer_writes(Box::new(move || {
+        let weak = weak.clone();
+        // A worker runs its new task next, and wakes no other worker. From any other thread, this wakes a worker.
+        runtime.spawn(async move { weak.upgrade().iter().for_each(|log_dir| answer_offer(log_dir)) });
+    }));
+}
+
+fn answer_offer(log_dir: &LogDir) {
+    if has_free_worker(&Handle::current().metrics()) {
+        log_dir.write_in_place();
+    } else {
+        log_dir.journal().wake_writer();
+    }
+}
+
+fn has_free_worker(metrics: &RuntimeMetrics) -> bool {
+    (0..metrics.num_workers()).any(|worker| metrics.worker_park_unpark_count(worker) % 2 == 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::channel;
+    use std::time::{Duration, Instant};
+
+    use host::Host;
+    use host::sim::{ManualClock, SeededRandom, SimDisk};
+    use protocol::Uuid;
+    use protocol::compression::Compression;
+    use protocol::records::BatchBuilder;
+    use storage::{AppendInfo, Log, LogConfig, LogDirOptions, Origin, Position, TopicIdPartition};
+    use tokio::runtime::{Builder, Runtime};
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(60);
+
+    fn open(disk: &SimDisk, path: &str) -> (Arc<LogDir>, Arc<Log>) {
+        let (clock, random) = (Arc::new(ManualClock::new(1)), Arc::new(SeededRandom::new(1)));
+        let host = Host { disk: Arc::new(disk.process()), clock, random };
+        let (dir, _) = LogDir::open(host, path.as_ref(), LogDirOptions::default()).unwrap();
+        let log = dir.create_log(&TopicIdPartition::new("t", Uuid([7; 16]), 0), LogConfig::default()).unwrap();
+        log.become_leader(0).unwrap();
+        enable(&dir);
+        (dir, log)
+    }
+
+    fn append(log: &Arc<Log>) -> Position {
+        let batch = BatchBuilder::new(0, Compression::None).append(1, None, Some(b"v"), &[]).build();
+        log.append(batch, AppendInfo { leader_epoch: 0, now_ms: 1, origin: Origin::Client }).unwrap().position
+    }
+
+    /// Lets a write of each log hang until a timer has expired. Returns whether a worker has made one of these writes.
+    fn hang_once(runtime: &Runtime, disk: &SimDisk, logs: [Arc<Log>; 2]) -> bool {
+        logs.iter().for_each(|log| append(log).wait().unwrap());
+        let (hold, (sender, writers)) = (disk.hold_writes("yeoul.journal"), channel());
+        let (expired, expiry) = channel();
+        runtime.spawn(async move {
+            for log in logs {
+                sleep(Duration::from_millis(1)).await;
+                let sender = sender.clone();
+                let report =
+                    move |outcome: Result<(), _>| sender.send(outcome.map(|()| Handle::try_current().is_ok())).unwrap();
+                append(&log).when_acknowledged(Box::new(report));
+            }
+            sleep(Duration::from_millis(1)).await;
+            expired.send(()).unwrap();
+        });
+        expiry.recv_timeout(PATIENCE).expect("the timers run while the disks hang");
+        drop(hold);
+        writers.iter().map(Result::unwrap).filter(|is_worker| *is_worker).count() > 0
+    }
+
+    #[test]
+    fn a_hanging_write_in_place_stops_no_other_task() {
+        let (runtime, disk) =
+            (Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap(), SimDisk::new());
+        let _context = runtime.enter();
+        let (dirs, begun) = (["/a", "/b"].map(|path| open(&disk, path)), Instant::now());
+        // A loaded machine can miss the standby.
+        while !hang_once(&runtime, &disk, dirs.each_ref().map(|(_, log)| Arc::clone(log))) {
+            assert!(begun.elapsed() < PATIENCE, "no worker writes in place");
+        }
+    }
+}
