@@ -47,7 +47,7 @@ mod tiered;
 const READ_COMMITTED: i8 = 1;
 /// The number of threads that look up the partitions of one fetch in files.
 const COLD_THREADS: usize = 4;
-/// The memory of a session for denied and unknown partitions. Above it, the consumer continues without a session.
+/// The memory of a session for denied and unknown partitions. Above it, the consumer continues without a session or parking.
 const USELESS_SESSION_BYTES_MAX: usize = 32 << 10;
 
 impl Handle for FetchRequest {
@@ -68,7 +68,7 @@ impl Handle for FetchRequest {
             }
         };
         let mut fetch = Fetch::new(broker, call, &access, self, plan);
-        if fetch.has_wasteful_session() {
+        if fetch.plan.session.is_some() && fetch.is_wasteful() {
             broker.partitions.fetch_sessions.close(fetch.plan.session_id);
             if fetch.plan.is_incremental {
                 let error_code = ErrorCode::FetchSessionIdNotFound.code();
@@ -325,17 +325,15 @@ impl Fetch {
         logs(&self.targets)
     }
 
-    /// Whether the session of a consumer keeps too many denied or unknown partitions. The metadata limits only the other partitions.
-    fn has_wasteful_session(&self) -> bool {
+    /// Whether a consumer has too many denied or unknown partitions to remember. The metadata limits only the other partitions.
+    fn is_wasteful(&self) -> bool {
         use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
         let is_useless = |target: &&Target| {
             matches!(target.partition, Err(TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition))
         };
         let useless_bytes =
             || self.targets.iter().filter(is_useless).map(|target| remembered_bytes(&target.key)).sum::<usize>();
-        self.plan.session.is_some()
-            && follower_id(&self.request).is_none()
-            && useless_bytes() > USELESS_SESSION_BYTES_MAX
+        follower_id(&self.request).is_none() && useless_bytes() > USELESS_SESSION_BYTES_MAX
     }
 
     /// Whether the response can be sent without waiting.
@@ -485,7 +483,9 @@ impl Fetch {
         }
         if let Some(mut known) = self.plan.sessionless.take() {
             response.responses = known.take_responses(self.bounds.up_to);
-            self.broker.partitions.fetch_sessions.keep_sessionless(self.call.peer.connection_id, known);
+            if !self.is_wasteful() {
+                self.broker.partitions.fetch_sessions.keep_sessionless(self.call.peer.connection_id, known);
+            }
         }
         new_leaders::add_to_fetch(&self.broker, &self.call, &mut response);
         self.call.respond_with_files(&response, &files).noting(|notes| {
@@ -637,7 +637,7 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let partition = target.partition.as_ref().map_err(|error| *error)?;
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
-    // The rules of the replica have already checked a follower's position.
+    // The rules of the replica have already checked a follower's position in this leader epoch, also if it was parked since.
     let has_epoch = bounds.up_to != ReadLimit::Shared && last_fetched_epoch >= 0;
     let epoch_end = has_epoch.then(|| reader.cached_end_of_epoch(partition, last_fetched_epoch, offset)).transpose();
     let diverging = match (target.diverging, epoch_end) {

@@ -213,6 +213,7 @@ impl FetchSessions {
     }
 
     /// Ends the watches of unused sessions, which slow down appends and keep deleted logs in memory. A consumer can still continue.
+    /// Also forgets the parked partitions of each connection that has no fetch in progress.
     pub(crate) fn release_unused(&self, uptime_ms: i64) {
         let _dropped_without_lock = std::mem::take(&mut *self.sessionless.lock());
         self.sessions.lock().retain(|_, session| {

@@ -13,8 +13,8 @@ use storage::{Log, ReadLimit, Watch};
 
 use super::parking::IDLE_RESPONSES;
 use super::{
-    Changes, FINAL_EPOCH, FetchSessions, Lease, PARTITION_OVERHEAD_BYTES, PartitionKey, RequestedPartition, Slot,
-    follower_id, requested, topic_key,
+    Changes, FINAL_EPOCH, FetchSessions, Lease, PARTITION_OVERHEAD_BYTES, PartitionKey, RequestedPartition,
+    SESSION_BYTES, Slot, follower_id, requested, topic_key,
 };
 use crate::partitions::Partition;
 
@@ -120,7 +120,8 @@ impl FetchSessions {
 
     fn try_lease(&self, lease: &mut Lease, request: &FetchRequest, slot: &Slot) -> bool {
         let entry_bytes = size_of::<(PartitionKey, Entry)>() + PARTITION_OVERHEAD_BYTES;
-        let bytes = request.topics.iter().map(|topic| topic.partitions.len() * (entry_bytes + topic.topic.len())).sum();
+        let of_topics = request.topics.iter().map(|topic| topic.partitions.len() * (entry_bytes + topic.topic.len()));
+        let bytes = SESSION_BYTES + request.rack_id.len() + of_topics.sum::<usize>();
         let free = || (self.table.limit().bytes_max / TABLE_SHARE).saturating_sub(self.table.ledger.lock().bytes());
         let has_room = bytes <= lease.bytes() || bytes - lease.bytes() <= free().min(self.table.room(&slot.holder));
         lease.resize(if has_room { bytes } else { 0 }, Some(&slot.holder));

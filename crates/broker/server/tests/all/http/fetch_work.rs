@@ -14,6 +14,7 @@ const PARTITIONS: i32 = 50;
 /// Enough to park a partition. Reading the metrics after each fetch would be slow.
 const IDLE_FETCHES: usize = 18;
 const READS: &str = "kafka_server_brokertopicmetrics_totalfetchrequests_total";
+const KEPT_BYTES: &str = "yeoul_state_used_bytes{table=\"fetch_sessions\"}";
 const A_FETCH_WAITS: &str = "{delayedOperation=\"Fetch\"} 1";
 
 /// A consumer with a session for all partitions of the topic `t`.
@@ -58,6 +59,10 @@ impl Consumer {
 
     async fn reads(&self) -> f64 {
         value(&metrics_with(&self.server, READS).await, READS)
+    }
+
+    async fn kept_bytes(&self) -> f64 {
+        value(&metrics_with(&self.server, KEPT_BYTES).await, KEPT_BYTES)
     }
 
     /// Fetches until a fetch reads no partition.
@@ -213,6 +218,19 @@ async fn without_a_session_parking_changes_no_response_to_another_request() {
         consumer.compare(&request).await;
         consumer.compare(&request).await;
     }
+    consumer.server.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn without_a_session_the_broker_counts_the_rack_and_forgets_many_unknown_partitions() {
+    let (mut consumer, _) = Consumer::start().await;
+    let before = consumer.kept_bytes().await;
+    consumer.park(&FetchRequest { rack_id: "r".repeat(30_000), ..fetch("t", 0, 0, 0) }).await;
+    assert!(consumer.kept_bytes().await > before + 30_000.0);
+
+    let topics = (0..500).flat_map(|number| fetch("unknown", number, 0, 0).topics).collect();
+    consumer.compare(&FetchRequest { topics, ..Default::default() }).await;
+    assert_eq!(consumer.kept_bytes().await, before);
     consumer.server.stop().await.unwrap();
 }
 
