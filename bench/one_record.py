@@ -12,6 +12,8 @@ from tests.harness.checks import check
 
 TOPIC, RECORD_BYTES = "small", 200
 SECONDS, WARM_UP_SECONDS, JVM_WARM_UP_SECONDS = 5, 1, 25
+# The first checkpoint creates the files of all partitions, so it belongs to the warm-up. The later ones are at most 10 s apart.
+WIDE_SECONDS, WIDE_WARM_UP_SECONDS = 10, 13
 TRICKLE = {"rate": 2000, "bytes": RECORD_BYTES, "linger": 0}
 
 
@@ -34,6 +36,12 @@ def cpu_seconds(pids):
 
 def warm_up_seconds(broker):
     return JVM_WARM_UP_SECONDS if broker.is_apache_kafka() else WARM_UP_SECONDS
+
+
+def trickle_seconds(broker, partitions, scale):
+    """Returns the durations of the warm-up and of the measurement."""
+    warm_up, seconds = (WIDE_WARM_UP_SECONDS, WIDE_SECONDS) if partitions > PARTITIONS else (0, SECONDS)
+    return max(warm_up, warm_up_seconds(broker)) * scale, seconds * scale
 
 
 def costs(name, result, used_seconds):
@@ -72,8 +80,9 @@ def trickle(name, partitions, make, scale):
     options = {"topic": TOPIC, "partitions": partitions, **TRICKLE}
     with make() as broker:
         measure.drive("create", broker.bootstrap, topic=TOPIC, partitions=partitions)
-        measure.drive("paced", broker.bootstrap, seconds=whole(warm_up_seconds(broker) * scale), **options)
-        driver = measure.begin("paced", broker.bootstrap, seconds=whole(SECONDS * scale), **options)
+        warm_up, seconds = trickle_seconds(broker, partitions, scale)
+        measure.drive("paced", broker.bootstrap, seconds=whole(warm_up), **options)
+        driver = measure.begin("paced", broker.bootstrap, seconds=whole(seconds), **options)
         before = measure.broker_cpu_seconds(broker)
         result = json.loads(measure.finish(driver))
         return costs(name, result, measure.broker_cpu_seconds(broker) - before)
@@ -84,24 +93,25 @@ def session_trickle(make, scale):
     partitions = 1000
     with make() as broker:
         measure.drive("create", broker.bootstrap, topic=TOPIC, partitions=partitions)
+        warm_up, seconds = trickle_seconds(broker, partitions, scale)
         with measure.begin("session", broker.bootstrap, topic=TOPIC, partitions=partitions) as consumer:
-            cpu_us = steady_cpu_us(broker.bootstrap, [broker.pid()], partitions, warm_up_seconds(broker), scale)
+            cpu_us = steady_cpu_us(broker.bootstrap, [broker.pid()], partitions, warm_up, seconds)
             records = json.loads(measure.finish(consumer))["records"]
-    check(records >= TRICKLE["rate"] * SECONDS * scale, f"the consumer received only {records} records")
+    check(records >= TRICKLE["rate"] * seconds, f"the consumer received only {records} records")
     return {"trickle-session_cpu_us": cpu_us}
 
 
 def minimal_trickle(home, scale):
     """Only the producer, because the minimal server cannot serve a consumer."""
     with minimal_servers(home, 1) as (leader, pids):
-        return {"trickle_cpu_us": steady_cpu_us(leader, pids, PARTITIONS, 0, scale)}
+        return {"trickle_cpu_us": steady_cpu_us(leader, pids, PARTITIONS, 0, SECONDS * scale)}
 
 
-def steady_cpu_us(bootstrap, pids, partitions, warm_up, scale):
+def steady_cpu_us(bootstrap, pids, partitions, warm_up, seconds):
     with measure.begin("steady", bootstrap, topics=TOPIC, partitions=partitions, **TRICKLE) as producer:
-        time.sleep(warm_up * scale)
+        time.sleep(warm_up)
         before = cpu_seconds(pids)
-        seconds = measure.seconds_of(time.sleep, SECONDS * scale)
+        elapsed = measure.seconds_of(time.sleep, seconds)
         used = cpu_seconds(pids) - before
         measure.finish(producer)
-    return used / (seconds * TRICKLE["rate"]) * 1e6
+    return used / (elapsed * TRICKLE["rate"]) * 1e6
