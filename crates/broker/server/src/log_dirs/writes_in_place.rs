@@ -34,26 +34,29 @@ fn has_free_worker(metrics: &RuntimeMetrics) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+    use std::sync::OnceLock;
     use std::sync::mpsc::channel;
     use std::time::{Duration, Instant};
 
     use host::Host;
-    use host::sim::{ManualClock, SeededRandom, SimDisk};
+    use host::sim::ManualClock;
     use protocol::Uuid;
     use protocol::compression::Compression;
     use protocol::records::BatchBuilder;
     use storage::{AppendInfo, Log, LogConfig, LogDirOptions, Origin, Position, TopicIdPartition};
     use tokio::runtime::{Builder, Runtime};
+    use tokio::task::try_id;
     use tokio::time::sleep;
 
     use super::*;
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    fn open(disk: &SimDisk, path: &str) -> (Arc<LogDir>, Arc<Log>) {
-        let (clock, random) = (Arc::new(ManualClock::new(1)), Arc::new(SeededRandom::new(1)));
-        let host = Host { disk: Arc::new(disk.process()), clock, random };
-        let (dir, _) = LogDir::open(host, path.as_ref(), LogDirOptions::default()).unwrap();
+    fn open(path: &Path) -> (Arc<LogDir>, Arc<Log>) {
+        // By this clock, every write is quick.
+        let host = Host { clock: Arc::new(ManualClock::new(1)), ..Host::real() };
+        let (dir, _) = LogDir::open(host, path, LogDirOptions::default()).unwrap();
         let log = dir.create_log(&TopicIdPartition::new("t", Uuid([7; 16]), 0), LogConfig::default()).unwrap();
         log.become_leader(0).unwrap();
         enable(&dir);
@@ -65,35 +68,38 @@ mod tests {
         log.append(batch, AppendInfo { leader_epoch: 0, now_ms: 1, origin: Origin::Client }).unwrap().position
     }
 
-    /// Lets a write of each log hang until a timer has expired. Returns whether a worker has made one of these writes.
-    fn hang_once(runtime: &Runtime, disk: &SimDisk, logs: [Arc<Log>; 2]) -> bool {
-        logs.iter().for_each(|log| append(log).wait().unwrap());
-        let (hold, (sender, writers)) = (disk.hold_writes("yeoul.journal"), channel());
-        let (expired, expiry) = channel();
+    /// Blocks the writer of each log until a timer has expired. Returns whether a worker was one of the writers.
+    fn hang_once(runtime: &Runtime, logs: [Arc<Log>; 2]) -> bool {
+        logs.iter().rev().for_each(|log| append(log).wait().unwrap());
+        let (release, (sender, writers), (expired, expiry)) = (Arc::new(OnceLock::new()), channel(), channel());
+        let released = Arc::clone(&release);
         runtime.spawn(async move {
             for log in logs {
                 sleep(Duration::from_millis(1)).await;
-                let sender = sender.clone();
-                let report =
-                    move |outcome: Result<(), _>| sender.send(outcome.map(|()| Handle::try_current().is_ok())).unwrap();
-                append(&log).when_acknowledged(Box::new(report));
+                let (sender, released, appender) = (sender.clone(), Arc::clone(&released), try_id());
+                append(&log).when_acknowledged(Box::new(move |_| {
+                    if try_id() != appender {
+                        released.wait();
+                        sender.send(try_id()).unwrap_or_default();
+                    }
+                }));
             }
             sleep(Duration::from_millis(1)).await;
             expired.send(()).unwrap();
         });
-        expiry.recv_timeout(PATIENCE).expect("the timers run while the disks hang");
-        drop(hold);
-        writers.iter().map(Result::unwrap).filter(|is_worker| *is_worker).count() > 0
+        let expiry = expiry.recv_timeout(PATIENCE);
+        release.set(()).unwrap();
+        expiry.expect("the timers run while the writers hang");
+        writers.iter().flatten().count() > 0
     }
 
     #[test]
-    fn a_hanging_write_in_place_stops_no_other_task() {
-        let (runtime, disk) =
-            (Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap(), SimDisk::new());
-        let _context = runtime.enter();
-        let (dirs, begun) = (["/a", "/b"].map(|path| open(&disk, path)), Instant::now());
+    fn the_timers_run_while_a_write_in_place_hangs() {
+        let runtime = Builder::new_multi_thread().worker_threads(2).enable_time().build().unwrap();
+        let (_context, homes) = (runtime.enter(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+        let (dirs, begun) = (homes.each_ref().map(|home| open(home.path())), Instant::now());
         // A loaded machine can miss the standby.
-        while !hang_once(&runtime, &disk, dirs.each_ref().map(|(_, log)| Arc::clone(log))) {
+        while !hang_once(&runtime, dirs.each_ref().map(|(_, log)| Arc::clone(log))) {
             assert!(begun.elapsed() < PATIENCE, "no worker writes in place");
         }
     }
