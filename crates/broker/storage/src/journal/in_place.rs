@@ -1,7 +1,7 @@
 //! Writes in place: the thread that has made a small append also writes it, which saves two handovers between threads.
 //!
 //! After a quick write, the journal's thread *stands by*: it releases the [`Writer`] and sleeps for a moment. A small append does not wake
-//! it then, but makes an offer to the broker. If nobody accepts the offer, the journal's thread writes the append when it wakes up.
+//! it then, but makes an offer to the broker. If the offer stays unanswered, the journal's thread writes the append when it wakes up.
 //!
 //! For measurements, see `docs/decisions/one-record.md`.
 

@@ -65,7 +65,7 @@ impl Queue {
         self.shortage.as_ref().filter(|_| !is_essential).map_or(Ok(()), |error| Err(error.clone()))
     }
 
-    /// Returns whether the journal's thread has nothing to do.
+    /// Returns whether the journal's thread can sleep.
     pub(super) fn is_idle(&self) -> bool {
         self.entries.is_empty() && self.wipe_up_to.is_none() && !self.closing
     }
