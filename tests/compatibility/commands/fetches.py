@@ -112,7 +112,20 @@ def sessions_told(commands, home, wire):
     return f"{len(wire.fetches)} fetches"
 
 
+def large_batches(commands):
+    """Each batch exceeds the limit of its partition. A fetch of only the idle partition would outlast this check."""
+    topic, lines = "lopsided", [letter * 2_000 for letter in "abc"]
+    commands.create(topic, 2)
+    for line in lines:
+        commands.produce(topic, [f"key\t{line}"], "--reader-property", "parse.key=true")
+    settings = ["max.partition.fetch.bytes=1024", f"fetch.max.wait.ms={2_000 * SECONDS_MAX}", f"request.timeout.ms={3_000 * SECONDS_MAX}"]
+    flags = [word for setting in settings for word in ("--command-property", setting)]
+    with Running(commands, "console-consumer", "--topic", topic, "--from-beginning", *flags) as reader:
+        wait_until(lambda: reader.lines == lines, SECONDS_MAX, "three lines were read")
+
+
 def run(commands, suite, home):
     """Runs all checks of this file."""
     with Wire() as wire:
         suite.step("a consumer sends only changes", sessions_told, commands, Path(home) / "fetches", wire)
+    suite.step("an idle partition does not delay the large batches of another", large_batches, commands)

@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from tests.harness.broker import STOP_SECONDS_MAX, free_ports, yeoul_binary
-from tests.harness.checks import check, same, wait_until
+from tests.harness.checks import Failure, check, same, wait_until
 from tests.operations.console.web import SECONDS_MAX, Browser
 from tests.operations.lag.applications import lag, shell
 
@@ -154,7 +154,10 @@ def cure(demo):
         return json.loads(lag(demo.bootstrap, "invoices", "--output", "json").stdout)["groups"][0]
     (skip,) = [step["command"] for step in report()["steps"] if "--skip" in (step["command"] or "")]
     same(shell(f"{skip} --execute").returncode, 0)
-    wait_until(lambda: report()["headline"] == "invoices keeps up", SECONDS_MAX, "invoices catches up", 0.5)
+    try:
+        wait_until(lambda: report()["headline"] == "invoices keeps up", SECONDS_MAX, "invoices catches up", 0.5)
+    except Failure as failure:
+        raise Failure(f"{failure}. The last report: {report()}") from None
 
 
 def hangup(demo, home):

@@ -1,6 +1,6 @@
 //! Fetches records ahead of the caller, with one outstanding request for each broker.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
 use protocol::ErrorCode;
@@ -118,7 +118,8 @@ impl Fetcher {
         unreachable.filter(|_| self.outstanding.is_empty()).map_or(Ok(()), Err)
     }
 
-    /// Returns the partitions to fetch from each broker. Skips partitions with enough fetched records.
+    /// Returns the partitions to fetch from each broker. Skips a broker while one of its partitions has enough fetched
+    /// records. A request for only its other partitions could wait for `wait_max`, and would delay the next fetch of that partition.
     async fn wanted(
         &mut self,
         cluster: &mut Cluster,
@@ -132,6 +133,7 @@ impl Fetcher {
         );
         let ahead = Ahead::of(&self.fetched, positions);
         let mut brokers = BTreeMap::<i32, BTreeMap<TopicPartition, Wanted>>::new();
+        let mut postponed = BTreeSet::new();
         let mut known: (&str, Vec<Partition>) = ("", Vec::new());
         for (tp, position) in positions {
             let Position::At(position) = *position else { continue };
@@ -140,13 +142,16 @@ impl Fetcher {
             }
             let partition = known.1.iter().find(|known| known.partition == tp.1);
             let partition = partition.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
-            let wanted = brokers.entry(self.read_replicas.get(tp).unwrap_or(partition.leader)).or_default();
+            let broker = self.read_replicas.get(tp).unwrap_or(partition.leader);
+            let wanted = brokers.entry(broker).or_default();
             if let Some(from) = ahead.next(tp, position, options) {
                 wanted.insert(tp.clone(), Wanted { from, leader_epoch: partition.leader_epoch });
+            } else {
+                postponed.insert(broker);
             }
         }
         self.brokers = brokers.len();
-        brokers.retain(|broker, wanted| !wanted.is_empty() && !self.outstanding.contains(broker));
+        brokers.retain(|broker, _| !postponed.contains(broker) && !self.outstanding.contains(broker));
         Ok(brokers)
     }
 
