@@ -50,6 +50,7 @@ def outage(broker):
             producer.stdin.write(b"one\n")
             wait_until(lambda: "outage:0:1" in yeoul("get-offsets", "--topic", "outage", *at).stdout, SECONDS_MAX, "the record is stored")
             os.kill(broker.pid(), signal.SIGSTOP)
+            os.waitid(os.P_PID, broker.pid(), os.WSTOPPED | os.WNOWAIT)
             producer.stdin.write(b"two\n")
             wait_until(lambda: "Waiting for the cluster" in errors.read_text(), SECONDS_MAX, "the producer says that it waits")
             producer.send_signal(signal.SIGINT)
