@@ -84,6 +84,8 @@ class RawGroups:
         self.streams_member(group, "stopped", source)
         self.leave_streams(group, "stopped")
         self.commit(group, source, offsets)
+        # The coordinator learns of a topic a moment before the rest of the broker.
+        wait_until(lambda: f"{group}-words-repartition" in self.topics(), SECONDS_MAX, "the broker knows the repartition topic")
         self.commit(group, f"{group}-words-repartition", [0] * PARTITIONS)
 
     def classic_member(self, group):
