@@ -52,7 +52,7 @@ impl Handshakes {
         })
     }
 
-    /// Returns separate places on the same thread, so that a flood on one listener does not delay the handshakes of another.
+    /// Returns separate places on the same thread, so that stalled handshakes of one kind leave room for those of another.
     pub fn sibling(&self) -> Handshakes {
         let (runtime, stop) = (self.runtime.clone(), Arc::clone(&self.stop));
         Handshakes { runtime, places: Semaphore::new(PLACES), waiting: Arc::default(), stop }

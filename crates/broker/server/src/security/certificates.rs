@@ -60,20 +60,17 @@ impl Certificates {
         let all = config.network.listeners.iter().chain(&config.network.controller_listeners);
         let uses_tls =
             |listener: &&Listener| matches!(listener.protocol, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl);
-        let secured: Vec<&Listener> = all.filter(uses_tls).collect();
         let mut certificates = Certificates::default();
-        if secured.is_empty() {
-            return Ok(certificates);
-        }
-        let handshakes = Handshakes::start().map_err(StartError::Thread)?;
-        for listener in secured {
+        for listener in all.filter(uses_tls) {
+            // On a shared thread, a flood of clients would keep the voters from electing a leader.
+            let handshakes = Handshakes::start().map_err(StartError::Thread)?;
             let failed = |error| StartError::Settings(of_listener(&listener.name, error));
             let settings = settings(config.values(), &listener.name, Some(listener)).map_err(failed)?;
             let acceptor = Acceptor::load(&settings).map_err(failed)?;
             log_start(listener, &acceptor, config.values(), now_ms);
             let state = State { fingerprint: settings.fingerprint(), failure: None };
             certificates.states.lock().insert(listener.name.clone(), state);
-            certificates.listeners.push((listener.clone(), Arc::new(ListenerTls::new(acceptor, handshakes.sibling()))));
+            certificates.listeners.push((listener.clone(), Arc::new(ListenerTls::new(acceptor, handshakes))));
         }
         Ok(certificates)
     }
