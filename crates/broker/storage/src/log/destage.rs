@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use host::threads::Mutex;
 use host::{AlignedBuffer, BLOCK_BYTES, File, OpenMode};
 use protocol::records::BatchHeader;
 
@@ -42,6 +43,8 @@ pub(super) struct DestageState {
     pub(super) finished: bool,
     /// A flush has failed. The kernel drops data that it could not write, and a second flush would succeed although the data is lost.
     pub(super) must_rewind: bool,
+    /// A flush that releases the lock of this state holds this inner lock. It leaves its error here, until a thread sets `must_rewind`.
+    pub(super) unlocked_flush: Option<Arc<Mutex<Option<io::ErrorKind>>>>,
     /// A failed write can have left whole batches after the end of the active segment.
     pub(super) has_failed_write: bool,
     /// Offsets of the last two producer snapshots that do not belong to a segment.

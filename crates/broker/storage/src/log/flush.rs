@@ -94,7 +94,11 @@ impl Log {
             return sync_segment(state, segment);
         }
         let file = segment.log_file()?;
-        let synced = unlocked(state, || self.partition_dir.sync(&*file));
+        let flush = Arc::clone(state.unlocked_flush.get_or_insert_default());
+        let synced = unlocked(state, || {
+            let mut failure = flush.lock();
+            self.partition_dir.sync(&*file).inspect_err(|error| *failure = Some(error.kind()))
+        });
         note_synced(state, segment, synced)
     }
 
@@ -248,6 +252,9 @@ pub(super) fn sync_segment(state: &mut DestageState, segment: &Segment) -> Resul
 }
 
 fn note_synced(state: &mut DestageState, segment: &Segment, synced: io::Result<()>) -> Result<(), StorageError> {
+    // The kernel can have reported the lost write to a thread that still waits for the lock.
+    let failure = state.unlocked_flush.as_ref().and_then(|flush| flush.lock().take());
+    let synced = synced.and(failure.map_or(Ok(()), |kind| Err(kind.into())));
     state.must_rewind |= synced.is_err();
     synced.map_err(|source| StorageError::io(&segment.path(names::LOG), source))
 }

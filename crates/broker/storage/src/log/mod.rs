@@ -106,7 +106,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// The log of a partition.
 ///
 /// # Locks
-/// A thread that holds a lock may acquire only locks further down in this table. Only the first three are ever held for long.
+/// A thread that holds a lock may acquire only locks further down in this table. Only the first three and the last are ever held for long.
 ///
 /// | lock | protects | held |
 /// | --- | --- | --- |
@@ -118,6 +118,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// | `segments` | the list of segments | during a search or a change of the list |
 /// | `truncations`, in `offsets` | which appends were lost | while ends fall, or the outcome of an append is determined |
 /// | `aborted`, `watchers`, `readers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
+/// | `unlocked_flush` in `destage` | the error of a flush that has released `destage` | for that flush. Its holder acquires no other lock |
 ///
 /// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change under it: after a failed
 /// search, at a gap, or without a transaction index.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use host::sim::{DiskSpeed, SeededRandom, SimDisk};
-use host::threads::sleep;
+use host::threads::{sleep, spawn};
 use host::{AlignedBuffer, Disk, Host, OpenMode, RealDisk};
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
@@ -346,6 +346,31 @@ fn the_journal_does_not_continue_after_records_that_a_failed_flush_has_lost() {
     drop((dir, log));
     disk.heal();
     assert!(expected(&[(0, 10)]).starts_with(&contents(&from_memory(&open(&disk, 2).0))));
+}
+
+/// A checkpoint and a truncation flush the same file, and the kernel reports the lost write to only one of them.
+#[test]
+fn a_flush_does_not_count_if_a_simultaneous_one_fails() {
+    for seed in seeds("FLUSHES", 20) {
+        Schedule::run(seed, 2, || {
+            let disk = SimDisk::new();
+            let (dir, _) = open(&disk, 1);
+            let log = from_memory(&dir);
+            append_all(&log, &numbered(0..2, 10));
+            let (hold, checkpointed, truncated) = (disk.hold_writes(".log"), dir.clone(), log.clone());
+            let checkpoint = spawn("checkpoint", move || _ = checkpointed.checkpoint()).unwrap();
+            let truncation = spawn("truncation", move || _ = truncate(&truncated, 1)).unwrap();
+            // Simulated time passes only when both threads wait.
+            sleep(Duration::from_millis(1));
+            disk.fail_next_flush(".log", io::ErrorKind::StorageFull);
+            drop(hold);
+            [checkpoint, truncation].into_iter().for_each(|thread| thread.join().unwrap());
+            wait_until("both succeed", || truncate(&log, 1).is_ok() && dir.checkpoint().is_ok());
+            disk.lose_power(&SeededRandom::new(seed));
+            drop((dir, log));
+            assert_eq!(contents(&from_memory(&open(&disk, 2).0)), expected(&[(0, 10)]), "seed {seed}");
+        });
+    }
 }
 
 #[sim::test]
