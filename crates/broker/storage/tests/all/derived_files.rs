@@ -192,6 +192,27 @@ fn a_flipped_bit_does_not_move_the_log_start_offset() {
     check(offset_checkpoint::LOG_START, &[Damage::FlippedBit, Damage::ShortWrites]);
 }
 
+#[sim::test]
+fn deleted_records_stay_deleted_if_a_crash_follows_a_start_without_recovery_points() {
+    let disk = SimDisk::new();
+    let dir = open_dir(&disk);
+    let [log, other] = ["t", "u"].map(|topic| dir.create_log(&id(topic, 0), small_segments()).unwrap());
+    (0..=LOG_START).for_each(|number| append(&log, number));
+    dir.journal().wait_durable(log.delete_records(LOG_START).unwrap().unwrap()).unwrap();
+    dir.checkpoint().unwrap();
+    disk.kill();
+    let recovery_points = Path::new(DIR).join(offset_checkpoint::RECOVERY_POINT);
+    disk.remove_file(&recovery_points).unwrap();
+    // The deletion stores the offsets of all logs, before a checkpoint can raise the recovery point.
+    disk.fail_writes("t-0/partition.metadata", std::io::ErrorKind::StorageFull);
+    let dir = open_dir(&disk);
+    dir.delete_log(&other.id().topic_partition()).unwrap();
+    assert!(disk.exists(&recovery_points));
+    disk.kill();
+    disk.heal();
+    assert_eq!(open_dir(&disk).log(&log.id().topic_partition()).unwrap().log_start_offset(), LOG_START);
+}
+
 #[test]
 fn a_snapshot_beyond_the_end_of_the_log_is_ignored() {
     Schedule::run(1, 0, || {

@@ -199,6 +199,19 @@ fn the_journal_continues_after_a_repaired_batch() {
     for_each_flip(&[0, 1, 2], &all_bits(), write, Stopped::check_repaired);
 }
 
+/// Without the journal's copy, the batch looks like a torn write, and the log loses the next segment.
+#[sim::test]
+fn the_journal_repairs_a_record_at_the_end_of_a_segment() {
+    let stopped = Stopped::after(id("t", 0), |_, log| {
+        append(log, 0..4, LARGE_BYTES);
+        append(log, 4..5, 100);
+        append(log, 5..6, LARGE_BYTES);
+    });
+    assert!(stopped.file_bytes(&stopped.log_files(names::LOG)[0]).ends_with(&stopped.batches[4].1));
+    stopped.flip(4, (100, 0));
+    stopped.check_repaired("a flipped bit in a record");
+}
+
 #[test]
 fn recovery_repairs_the_offset_of_the_last_flushed_batch_of_the_metadata_log() {
     let write = || {

@@ -1,14 +1,18 @@
 //! Two brokers and a witness.
 
+use std::path::Path;
 use std::time::Duration;
 
 use host::threads::uptime;
+use host::{Disk, OpenMode};
+use storage::files::names;
 
 use super::Cluster;
 use super::bad_machines::scenario;
 use super::events::Event;
 use super::features::Features;
 use super::layout::Layout;
+use crate::world::DATA;
 
 /// The indexes of the nodes.
 const WITNESS: usize = 0;
@@ -111,5 +115,18 @@ fn a_node_that_cannot_store_its_identity_does_not_register() {
         cluster.run_for(Duration::from_secs(5));
         assert!(!cluster.nodes[WITNESS].serves_or_is_retired());
         cluster.nodes[WITNESS].repair_disk();
+    });
+}
+
+/// Found by seed 11191. A power failure can leave the first segment of a new log, but neither its records nor its topic id.
+#[test]
+fn a_witness_discards_an_empty_log_without_a_topic_id() {
+    scenario(Layout::with_witness(), |cluster| {
+        let (disk, dir) = (cluster.nodes[WITNESS].disk.clone(), Path::new(DATA).join("t-0"));
+        cluster.warm_up();
+        cluster.kill(WITNESS, uptime());
+        disk.create_dir_all(&dir).unwrap();
+        disk.open(&dir.join(names::of_offset(1, names::LOG)), OpenMode::ReadWrite).unwrap();
+        cluster.run_until("the witness discards the log", |_| !disk.exists(&dir));
     });
 }

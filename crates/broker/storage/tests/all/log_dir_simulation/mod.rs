@@ -19,10 +19,6 @@ use crate::support::seeds;
 /// The test ends after this number of failed seeds.
 const FAILURES_MAX: usize = 20;
 
-/// These seeds reach rare bugs: two flushes at once, a flipped bit at the end of a segment, and a lost log start offset.
-/// A new lock or disk operation can change their runs. To check a seed, revert its fix in commit 20142931.
-const RARE_SEEDS: [u64; 3] = [2740, 873, 70];
-
 /// Returns the trace of the disk.
 fn run(seed: u64) -> u64 {
     sim::print_log_during(|| Schedule::run(seed, 2 << (seed % 5), || World::new(seed).run()))
@@ -37,11 +33,6 @@ fn a_log_directory_keeps_its_promises_with_any_settings_and_faults() {
     };
     let failed: Vec<u64> = seeds("LOG_DIRS", 60).filter(fails).take(FAILURES_MAX).collect();
     assert!(failed.is_empty(), "these seeds fail: {failed:?}. Replay one with `SEED=<seed> LOG_DIRS=1 RUST_LOG=debug`");
-}
-
-#[test]
-fn the_seeds_of_rare_bugs_pass() {
-    RARE_SEEDS.into_iter().for_each(|seed| _ = run(seed));
 }
 
 #[test]
