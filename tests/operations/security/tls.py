@@ -347,6 +347,15 @@ def slow_reader(broker, files):
         check(connection.receive() == expected == connection.receive(), f"the records differ after a restart with {flags}")
 
 
+def handshake_threads(broker):
+    """On a shared thread, a flood of clients blocks the election of a controller. A thread ends unless a listener holds it."""
+    def count():
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # Another thread has just ended.
+            return sum(path.read_text() == "tls-handshakes\n" for path in Path(f"/proc/{broker.process.pid}/task").glob("*/comm"))
+
+    wait_until(lambda: count() == len(broker.listeners), SECONDS_MAX, f"{len(broker.listeners)} threads perform handshakes, not {count()}")
+
+
 def renewal(broker, files):
     key = "listener.name.renewed.ssl.keystore.location"
     before = broker.connect("RENEWED", files.context())
@@ -379,6 +388,7 @@ def renewal(broker, files):
     check("openssl.jks" in described and PASSWORD not in described and "BEGIN" not in described, "DescribeConfigs shows a secret")
     expiry = ssl.cert_time_to_seconds(broker.connect("RENEWED", files.context()).socket.getpeercert()["notAfter"])
     check(f'expiry_timestamp_seconds{{listener="RENEWED"}} {expiry}' in broker.metrics(), "the metric has another expiry")
+    handshake_threads(broker)
     broker.stop()
     files.export("openssl.jks", "other")
     broker.start()
@@ -504,6 +514,7 @@ def run(suite):
                 return
             suite.step("a ticket is valid only on its listener", tickets, broker, files)
             suite.step("a ClientHello can arrive byte by byte", byte_by_byte, broker, files)
+            suite.step("each listener has its own thread for handshakes", handshake_threads, broker)
             suite.step("a slow reader receives whole responses", slow_reader, broker, files)
             suite.step("a renewal is checked first, and interrupts no client", renewal, broker, files)
             suite.nightly_step("testssl.sh finds no weakness", scanner, broker, files)

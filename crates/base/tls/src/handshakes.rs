@@ -1,4 +1,4 @@
-//! The thread for handshakes. Their signatures need up to a millisecond each, which would delay the requests of other connections.
+//! The thread for a listener's handshakes. Their signatures need up to a millisecond each, which would delay the requests of other connections.
 
 use std::io;
 use std::pin::pin;

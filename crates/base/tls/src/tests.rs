@@ -240,7 +240,7 @@ async fn a_stalled_handshake_yields_its_place_to_a_waiting_one() {
 }
 
 #[tokio::test]
-async fn a_listener_without_places_does_not_delay_its_sibling() {
+async fn handshakes_without_places_do_not_delay_their_sibling() {
     let full = Handshakes::with_places(0).unwrap();
     let sibling = full.sibling();
     tokio::select! {

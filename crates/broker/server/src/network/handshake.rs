@@ -1,6 +1,5 @@
 //! The TLS step of the gate.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
@@ -16,8 +15,8 @@ pub struct ListenerTls {
     /// A renewal replaces it. Open connections keep their sessions.
     pub(crate) acceptor: ArcSwap<Acceptor>,
     handshakes: Handshakes,
-    /// The places for HTTPS, so that browsers do not delay Kafka clients.
-    http_handshakes: OnceLock<Handshakes>,
+    /// The places for HTTPS, so that browsers and Kafka clients cannot take each other's places. Both share the thread.
+    http_handshakes: Handshakes,
     full: AtomicU64,
     resumed: AtomicU64,
     failed: AtomicU64,
@@ -28,8 +27,8 @@ impl ListenerTls {
         let [full, resumed, failed] = Default::default();
         ListenerTls {
             acceptor: ArcSwap::from_pointee(acceptor),
+            http_handshakes: handshakes.sibling(),
             handshakes,
-            http_handshakes: OnceLock::new(),
             full,
             resumed,
             failed,
@@ -44,8 +43,7 @@ impl ListenerTls {
 
     /// Performs the handshake of an HTTPS connection. Browsers abort it for an unknown authority, so a failure is no warning.
     pub(crate) async fn accept_http(&self, stream: Stream) -> Option<tls::Accepted> {
-        let handshakes = self.http_handshakes.get_or_init(|| self.handshakes.sibling());
-        let accepted = self.acceptor.load_full().accept(stream, handshakes).await;
+        let accepted = self.acceptor.load_full().accept(stream, &self.http_handshakes).await;
         accepted.inspect_err(|error| tracing::debug!(%error, "an HTTPS handshake failed")).ok()?
     }
 

@@ -55,7 +55,7 @@ struct Renewal {
 }
 
 impl Certificates {
-    /// Loads the stores of all listeners with TLS. The thread for handshakes starts only if there is such a listener.
+    /// Loads the stores of all listeners with TLS, and starts a thread for the handshakes of each. Renewals keep these threads.
     pub(crate) fn load(config: &BrokerConfig, now_ms: i64) -> Result<Certificates, StartError> {
         let all = config.network.listeners.iter().chain(&config.network.controller_listeners);
         let uses_tls =
