@@ -1,5 +1,6 @@
 """Injects faults into a cluster. Each fault takes a victim and the other nodes, and ends by repairing itself."""
 
+import os
 import random
 import time
 from collections import Counter
@@ -9,9 +10,12 @@ from tests.replication.cluster.topics import Topic, expect, retried
 from tests.stress.soak.actor import CLIENTS
 from tests.stress.soak.load import TOPICS
 
+PULSES = os.environ.get("PULSES") == "1"
+# Nodes exchange pulses only if none of them sets a session timeout.
+SESSIONS = {} if PULSES else {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000}
 # Short timeouts fit more elections into the time.
 PROPERTIES = {
-    "broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000, "replica.lag.time.max.ms": 3_000,
+    **SESSIONS, "replica.lag.time.max.ms": 3_000,
     "leader.imbalance.check.interval.seconds": 2, "yeoul.journal.bytes.max": 4 << 20, "metadata.log.max.record.bytes.between.snapshots": 10_000}
 # The shared group rebalances during the faults. The other group reads each offset a second time.
 MEMBERS = [*((client, "shared") for client in CLIENTS), ("confluent", "alone")]
