@@ -288,6 +288,8 @@ fn sentence(cx: &Locale, event: &Event, links: &Links) -> Markup {
         ),
         Event::BrokerAdded { broker } => t!(cx, "Broker {id} started for the first time", id = broker),
         Event::BrokerRestarted { broker } => t!(cx, "Broker {id} restarted", id = broker),
+        Event::BrokerDown { broker } => t!(cx, "Broker {id} went down and stopped leading partitions", id = broker),
+        Event::BrokerReturned { broker } => t!(cx, "Broker {id} returned without a restart", id = broker),
         Event::BrokerRemoved { broker } => t!(cx, "Broker {id} removed", id = broker),
         Event::WitnessStarted { witness } => t!(cx, "Witness {id} started", id = witness),
         Event::WitnessRemoved { witness } => t!(cx, "Witness {id} removed", id = witness),

@@ -420,6 +420,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Application {application} joined group {group}", "{application} 애플리케이션이 {group} 그룹에 참여"),
     ("Broker {id} started for the first time", "{id}번 브로커 처음 시작됨"),
     ("Broker {id} restarted", "{id}번 브로커 다시 시작됨"),
+    ("Broker {id} went down and stopped leading partitions", "{id}번 브로커 중단됨, 파티션 리더에서 제외"),
+    ("Broker {id} returned without a restart", "{id}번 브로커 재시작 없이 복귀함"),
     ("Broker {id} removed", "{id}번 브로커 제거됨"),
     // Search
     ("{n} results for “{text}”", "“{text}” 검색 결과 {n}건"),

@@ -2,8 +2,8 @@
 
 pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
-        "If it runs, its own console names the cause, such as a hanging disk.",
-        "실행 중이라면 그 브로커의 콘솔에서 디스크 멈춤 같은 원인을 확인할 수 있습니다.",
+        "If it runs, check for a paused process, a broken network or a hanging disk.",
+        "실행 중이라면 프로세스 일시 정지, 네트워크 단절, 디스크 멈춤 여부를 확인하세요.",
     ),
     ("Tiered storage fails on broker {id}", "브로커 {id}에서 계층형 스토리지 오류가 발생했습니다"),
     (

@@ -72,7 +72,8 @@ fn log_if_slow(broker: &Broker, peer: &Peer, request: &RequestInfo, finish: &Fin
     if finish.timing.total() < slow_from {
         return;
     }
-    let slowness = slowness(request.key, finish);
+    let paused = broker.node.health.pause.within(finish.timing.total(), broker.node.host.clock.uptime_ms());
+    let slowness = slowness(request.key, finish).with_pause(paused);
     if slowness.took >= slow_from {
         broker.meters.slow_requests.fetch_add(1, Ordering::Relaxed);
         if let Some(suppressed) = broker.meters.slow.admit(broker.node.host.clock.monotonic()) {

@@ -36,6 +36,7 @@ async fn watch_disks(
 ) {
     let (mut disks, mut probe, health) = (DiskHealth::new(session_ms), Probe::default(), &node.health);
     loop {
+        health.pause.tick(node.host.clock.uptime_ms(), INTERVAL);
         sleep(INTERVAL).await;
         let now_ms = node.host.clock.uptime_ms();
         let mut longest_ms = if disks.hangs() { probe.pending_ms(now_ms, directories, membership) } else { 0 };

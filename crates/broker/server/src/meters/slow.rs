@@ -25,6 +25,8 @@ pub(crate) enum Phase {
     ResponseQueue,
     /// Sending the response. This includes file reads and waiting for the client.
     Send,
+    /// The process did not run, during any other phase.
+    Paused,
 }
 
 impl Phase {
@@ -39,6 +41,7 @@ impl Phase {
             Phase::Coordinators => "waiting for the group coordinator or the share coordinators",
             Phase::ResponseQueue => "waiting for earlier responses of the connection",
             Phase::Send => "being sent",
+            Phase::Paused => "waiting for this process, which was paused or overloaded",
         }
     }
 }
@@ -53,6 +56,17 @@ pub(crate) struct Slowness {
     pub(crate) awaited: Duration,
     /// The longest phase.
     pub(crate) mostly: Phase,
+}
+
+impl Slowness {
+    /// Blames a pause of the process during the request, if it explains most of the duration.
+    pub(crate) fn with_pause(self, paused: Duration) -> Slowness {
+        // A long handler delays the timers itself, which looks like a pause.
+        if self.mostly == Phase::Local || paused.saturating_sub(self.awaited) * 2 <= self.took {
+            return self;
+        }
+        Slowness { disk: self.disk.saturating_sub(paused), mostly: Phase::Paused, ..self }
+    }
 }
 
 /// Analyzes a finished request.
@@ -132,6 +146,18 @@ mod tests {
         replicated.notes = Notes { is_forwarded: true, ..Notes::default() };
         assert_eq!(slowness(ApiKey::CREATE_TOPICS, &replicated).mostly, Phase::Controller);
         assert_eq!(analyze(ApiKey::ALTER_SHARE_GROUP_OFFSETS, [0, 0, 3000, 0, 0], 0), (3000, Phase::Coordinators));
+    }
+
+    #[test]
+    fn a_pause_of_the_process_does_not_count_as_time_of_the_disk() {
+        let blame = |phases, awaited, paused| {
+            let found = slowness(ApiKey::FETCH, &finish(phases, awaited)).with_pause(Duration::from_millis(paused));
+            (found.disk.as_millis(), found.mostly)
+        };
+        assert_eq!(blame([0, 0, 9000, 0, 0], 0, 8800), (200, Phase::Paused));
+        assert_eq!(blame([0, 0, 9000, 0, 0], 0, 600), (9000, Phase::Disk));
+        assert_eq!(blame([0, 0, 9000, 0, 0], 7000, 6800), (2000, Phase::Disk));
+        assert_eq!(blame([0, 9000, 0, 0, 0], 0, 8800), (0, Phase::Local));
     }
 
     #[test]

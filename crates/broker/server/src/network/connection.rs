@@ -27,7 +27,7 @@ use super::outbox::Outbox;
 use super::request::Request;
 use super::response::Notes;
 use super::service::{CloseReason, Done, Peer, Refusal, Service};
-use super::timing::{Finish, Timing, Unsent};
+use super::timing::{Finish, FollowerWait, Timing, Unsent};
 
 /// The size of a read, unless a large frame is being received.
 const SCRATCH_BYTES: usize = 16 * 1024;
@@ -102,6 +102,7 @@ struct Connection<S: Service> {
     muted: Option<Pin<Box<Sleep>>>,
     /// During shutdown, also the time of the last send.
     last_read: Instant,
+    follower_wait: FollowerWait,
     idle: Pin<Box<Sleep>>,
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
     stopping: bool,
@@ -149,6 +150,7 @@ impl<S: Service> Connection<S> {
             read_closed: false,
             muted: None,
             last_read: Instant::now(),
+            follower_wait: FollowerWait::default(),
             idle: Box::pin(tokio::time::sleep(limits.idle_max)),
             // A dropped sender also means stop.
             stop: Box::pin(async move { drop(stop.wait_for(|stop| *stop).await) }),
@@ -372,7 +374,8 @@ impl<S: Service> Connection<S> {
         self.mute_for(&ticket);
         match done {
             Done::Response(mut response) => {
-                let notes = std::mem::take(&mut response.notes);
+                let mut notes = std::mem::take(&mut response.notes);
+                notes.behind = self.follower_wait.note(&timing, notes.followers);
                 if notes.ends_connection {
                     self.close_after_responses();
                 }

@@ -85,7 +85,7 @@ pub struct Notes {
     pub awaited: Duration,
     /// The time that a produce request waited for the followers, after the flush of the leader.
     pub followers: Duration,
-    /// The time for which such a request was behind earlier ones of its connection.
+    /// The time for which the request was behind such a request of its connection.
     pub behind: Duration,
     /// Whether the request waited for the active controller on another node.
     pub is_forwarded: bool,

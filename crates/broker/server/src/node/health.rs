@@ -1,6 +1,10 @@
 //! Whether this node can do its work. `membership::health` updates it.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+/// A timer that is this late shows a pause of the process.
+const PAUSE_MIN_MS: i64 = 500;
 
 /// What a running node knows about its own disks and links.
 #[derive(Default)]
@@ -17,6 +21,7 @@ pub(crate) struct Health {
     pub(crate) has_hanging_metadata: Flag,
     /// Whether the last heartbeat response has said that the broker is fenced.
     pub(crate) is_fenced: Flag,
+    pub(crate) pause: LastPause,
 }
 
 impl Health {
@@ -40,5 +45,56 @@ impl Flag {
     /// Returns whether the value has changed.
     pub(crate) fn set(&self, value: bool) -> bool {
         self.0.swap(value, Ordering::AcqRel) != value
+    }
+}
+
+/// The last period in which the process did not run, as a late timer shows it. All times are uptimes.
+#[derive(Default)]
+pub(crate) struct LastPause {
+    /// 0 before the first timer.
+    due_ms: AtomicI64,
+    from_ms: AtomicI64,
+    to_ms: AtomicI64,
+}
+
+impl LastPause {
+    /// Records that the process runs. The next call is due after `interval`.
+    pub(crate) fn tick(&self, now_ms: i64, interval: Duration) {
+        let (from_ms, to_ms) = self.period_ms(now_ms);
+        self.from_ms.store(from_ms, Ordering::Relaxed);
+        self.to_ms.store(to_ms, Ordering::Relaxed);
+        self.due_ms.store(now_ms + interval.as_millis() as i64, Ordering::Release);
+    }
+
+    /// Returns the part of the pause that lies within `span` before now. It can be too short by one interval.
+    pub(crate) fn within(&self, span: Duration, now_ms: i64) -> Duration {
+        let (from_ms, to_ms) = self.period_ms(now_ms);
+        let overlap_ms = to_ms - from_ms.max(now_ms - span.as_millis() as i64);
+        Duration::from_millis(overlap_ms.try_into().unwrap_or(0))
+    }
+
+    fn period_ms(&self, now_ms: i64) -> (i64, i64) {
+        match self.due_ms.load(Ordering::Acquire) {
+            // After a pause, a request can finish before the timer runs.
+            due_ms @ 1.. if now_ms - due_ms >= PAUSE_MIN_MS => (due_ms, now_ms),
+            _ => (self.from_ms.load(Ordering::Relaxed), self.to_ms.load(Ordering::Relaxed)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_timer_shows_a_pause_before_and_after_it_runs() {
+        let (pause, interval) = (LastPause::default(), Duration::from_millis(500));
+        let within = |span_ms, now_ms| pause.within(Duration::from_millis(span_ms), now_ms).as_millis();
+        pause.tick(900, interval);
+        pause.tick(1_500, interval);
+        assert_eq!([within(2_100, 2_100), within(9_000, 9_000)], [0, 7_000]);
+        pause.tick(9_000, interval);
+        pause.tick(9_500, interval);
+        assert_eq!([9_000, 1_000, 100].map(|span_ms| within(span_ms, 9_600)), [7_000, 400, 0]);
     }
 }

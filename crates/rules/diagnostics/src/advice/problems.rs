@@ -137,7 +137,9 @@ fn broker_down(id: i32, since: Option<Value>, missing: Option<(usize, u16, u16)>
             ))
             .because(clients_work.then(|| say!("Producers and consumers work.")));
     }
-    advice.then(restart(&[id])).then(say!("If it runs, its own console names the cause, such as a hanging disk."))
+    advice
+        .then(restart(&[id]))
+        .then(say!("If it runs, check for a paused process, a broken network or a hanging disk."))
 }
 
 fn tier_fails(id: i32, error: &str) -> Advice {
@@ -244,5 +246,16 @@ fn prevent_loss(is_abandoned: bool) -> Sentence {
         say!("The group has no members. Start its consumers, or delete it.")
     } else {
         say!("Check the consumers, or raise the retention.")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_for_a_broker_that_is_down_needs_no_answer_from_it() {
+        let steps = format!("{:?}", broker_down(2, None, None, true).steps);
+        assert!(steps.contains("paused") && !steps.contains("console"), "{steps}");
     }
 }

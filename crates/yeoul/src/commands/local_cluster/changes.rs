@@ -27,7 +27,7 @@ fn has_witness(nodes: &[NodeStatus]) -> bool {
 
 /// Returns a line for each change of the metadata. Partitions with the same change share a line.
 pub fn of_metadata(old: &ClusterView, new: &ClusterView) -> Vec<String> {
-    let elected = new.active_controller.filter(|id| old.active_controller != Some(*id));
+    let elected = new.active_controller.filter(|_| new.controller_epoch > old.controller_epoch);
     let mut lines = Vec::from_iter(elected.map(|id| format!("node {id} is the active controller")));
     lines.extend(
         old.brokers.difference(&new.brokers).map(|id| format!("node {id} is fenced: clients no longer use it")),
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn a_failover_has_one_line_for_each_kind_of_change() {
         let old = view(&[1, 2, 3], &[1, 2, 3, 1, 1].map(Some));
-        let new = view(&[2, 3], &[Some(2), Some(2), Some(3), Some(2), None]);
+        let new = ClusterView { controller_epoch: 1, ..view(&[2, 3], &[Some(2), Some(2), Some(3), Some(2), None]) };
         let expected = [
             "node 2 is the active controller",
             "node 1 is fenced: clients no longer use it",
@@ -130,6 +130,14 @@ mod tests {
         ];
         assert_eq!(of_metadata(&old, &new), expected);
         assert!(of_metadata(&new, &new).is_empty());
+    }
+
+    #[test]
+    fn only_an_election_announces_the_active_controller() {
+        let silent = ClusterView { active_controller: None, ..view(&[1], &[]) };
+        assert!(of_metadata(&silent, &view(&[1], &[])).is_empty());
+        let elected_again = ClusterView { controller_epoch: 1, ..view(&[1], &[]) };
+        assert_eq!(of_metadata(&silent, &elected_again), ["node 1 is the active controller"]);
     }
 
     #[test]

@@ -124,7 +124,7 @@ async fn report(root: &Root, statuses: watch::Receiver<Vec<NodeStatus>>) -> Resu
         sleep(POLL_INTERVAL).await;
     }
     let mut observer = Observer::default();
-    let mut known = ClusterView { active_controller: None, ..observer.observe(&current()).await.unwrap_or_default() };
+    let mut known = ClusterView { controller_epoch: 0, ..observer.observe(&current()).await.unwrap_or_default() };
     print(&greeting(root, &current()));
     loop {
         if let Some(view) = observer.observe(&current()).await {

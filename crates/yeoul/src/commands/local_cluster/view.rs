@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use client::{ClientOptions, Connection, TopicPartition};
 use protocol::Request;
-use protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest, MetadataRequest, MetadataResponse};
+use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::messages::{DescribeLogDirsRequest, DescribeQuorumRequest, MetadataRequest, MetadataResponse};
 use tokio::time::timeout;
 
 use super::node::{NodeStatus, State, brokers, has_majority};
@@ -13,13 +14,13 @@ use crate::commands::rebalance::survey::Disks;
 
 /// After this time without a response, the observer asks another node.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
-/// The endpoint type of controllers in DescribeCluster (KIP-919).
-const CONTROLLERS: i8 = 2;
 
 /// The brokers and partitions at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
     pub active_controller: Option<i32>,
+    /// The highest epoch of an active controller so far. Only an election raises it.
+    pub controller_epoch: i32,
     /// The brokers that are not fenced.
     pub brokers: BTreeSet<i32>,
     pub partitions: BTreeMap<TopicPartition, PartitionView>,
@@ -39,6 +40,7 @@ impl ClusterView {
     fn of(
         metadata: MetadataResponse,
         active_controller: Option<i32>,
+        controller_epoch: i32,
         at_witness: BTreeSet<TopicPartition>,
     ) -> ClusterView {
         let mut partitions = BTreeMap::new();
@@ -51,7 +53,7 @@ impl ClusterView {
             }
         }
         let brokers = metadata.brokers.iter().map(|broker| broker.node_id).collect();
-        ClusterView { active_controller, brokers, partitions, at_witness }
+        ClusterView { active_controller, controller_epoch, brokers, partitions, at_witness }
     }
 
     /// Returns how many replicas, in-sync replicas and leaders a node has.
@@ -71,6 +73,7 @@ pub struct Observer {
     connections: HashMap<String, Connection>,
     /// The running nodes, in the order in which they started or resumed. The last nodes may still have old metadata.
     sources: Vec<NodeStatus>,
+    controller_epoch: i32,
     /// The last answer of the witness.
     at_witness: BTreeSet<TopicPartition>,
 }
@@ -87,7 +90,12 @@ impl Observer {
         for source in brokers(&self.sources.clone()) {
             if let Some(metadata) = self.call(&source.address, &request).await {
                 let active_controller = if has_majority(nodes) { self.active_controller().await } else { None };
-                return Some(ClusterView::of(metadata, active_controller, self.at_witness.clone()));
+                return Some(ClusterView::of(
+                    metadata,
+                    active_controller,
+                    self.controller_epoch,
+                    self.at_witness.clone(),
+                ));
             }
         }
         None
@@ -102,13 +110,18 @@ impl Observer {
         }
     }
 
-    /// Asks the controllers, because brokers name a random broker as the controller.
+    /// Asks the controllers, because brokers name a random broker as the controller. After a pause, a replaced one has an old epoch.
     async fn active_controller(&mut self) -> Option<i32> {
-        let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
+        let log = TopicData { topic_name: "__cluster_metadata".to_owned(), partitions: vec![PartitionData::default()] };
+        let request = DescribeQuorumRequest { topics: vec![log] };
         for source in self.sources.clone() {
             if let Some(address) = &source.controller_address
-                && self.call(address, &request).await.is_some_and(|response| response.controller_id == source.id)
+                && let Some(response) = self.call(address, &request).await
+                && let Some(quorum) = response.topics.first().and_then(|topic| topic.partitions.first())
+                && (quorum.error_code, quorum.leader_id) == (0, source.id)
+                && quorum.leader_epoch >= self.controller_epoch
             {
+                self.controller_epoch = quorum.leader_epoch;
                 return Some(source.id);
             }
         }

@@ -477,11 +477,7 @@ impl Outcome {
         let appended_bytes = self.uncommitted.iter().map(|batch| batch.bytes).sum();
         let listed: usize = self.response.responses.iter().map(|topic| topic.partition_responses.len()).sum();
         let result_bytes = (listed - self.uncommitted.len()) * size_of::<PartitionProduceResponse>();
-        let queued = Instant::now();
-        let response = Box::pin(async move {
-            let behind = queued.elapsed();
-            self.settle(call).await.noting(|notes| notes.behind = behind)
-        });
+        let response = Box::pin(self.settle(call));
         Done::Replicating(Replicating { appended_bytes, result_bytes, response })
     }
 

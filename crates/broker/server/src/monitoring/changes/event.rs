@@ -69,6 +69,10 @@ pub enum Event {
     BrokerAdded { broker: i32 },
     /// A new process of a broker has registered.
     BrokerRestarted { broker: i32 },
+    /// The controller has fenced one of several brokers, after a failure or a shutdown.
+    BrokerDown { broker: i32 },
+    /// The controller has unfenced the same process again.
+    BrokerReturned { broker: i32 },
     /// A broker was unregistered.
     BrokerRemoved { broker: i32 },
     /// A new process of the witness has registered.

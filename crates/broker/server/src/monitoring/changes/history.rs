@@ -32,6 +32,8 @@ pub(super) struct History {
     /// The values of sensitive settings are empty.
     settings: BTreeMap<SettingOwner, BTreeMap<String, String>>,
     incarnations: BTreeMap<i32, Uuid>,
+    /// The incarnation with which each broker went down.
+    down: BTreeMap<i32, Uuid>,
     witness: Option<i32>,
     access: AccessHistory,
     /// The topic whose records continue the last change.
@@ -88,6 +90,9 @@ impl History {
                 return Some(Event::TopicDeleted { topic });
             }
             MetadataRecord::RegisterBroker(record) => return self.register(&record),
+            MetadataRecord::BrokerRegistrationChange(record) if record.fenced != 0 => {
+                return self.set_fenced(record.broker_id, record.fenced > 0);
+            }
             MetadataRecord::UnregisterBroker(record) => {
                 self.incarnations.remove(&record.broker_id)?;
                 return Some(match self.witness.take_if(|id| *id == record.broker_id) {
@@ -144,6 +149,16 @@ impl History {
     fn is_being_created(&self, owner: &SettingOwner) -> bool {
         let last = self.changes.back().map(|last| &last.event).filter(|_| self.growing.is_some());
         matches!((last, owner), (Some(Event::TopicCreated { topic, .. }), SettingOwner::Topic(name)) if topic == name)
+    }
+
+    fn set_fenced(&mut self, broker: i32, is_fenced: bool) -> Option<Event> {
+        let can_fail_over = self.incarnations.len() > 1 && self.witness != Some(broker);
+        let incarnation = *self.incarnations.get(&broker).filter(|_| can_fail_over)?;
+        if is_fenced {
+            (self.down.insert(broker, incarnation) != Some(incarnation)).then_some(Event::BrokerDown { broker })
+        } else {
+            (self.down.remove(&broker) == Some(incarnation)).then_some(Event::BrokerReturned { broker })
+        }
     }
 
     fn register(&mut self, record: &RegisterBrokerRecord) -> Option<Event> {

@@ -1,7 +1,7 @@
 use protocol::Uuid;
 use protocol::messages::{
-    AbortTransactionRecord, BeginTransactionRecord, ConfigRecord, MetadataRecord, PartitionRecord,
-    RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    AbortTransactionRecord, BeginTransactionRecord, BrokerRegistrationChangeRecord, ConfigRecord, MetadataRecord,
+    PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
 };
 use quorum::PastBatch;
 
@@ -67,6 +67,17 @@ fn the_records_of_one_request_are_one_change() {
         Event::BrokerRestarted { broker: 1 },
     ];
     assert_eq!(events(batches), expected);
+}
+
+#[test]
+fn a_failover_and_the_return_of_the_same_process_are_changes() {
+    let fence = |fenced| BrokerRegistrationChangeRecord { broker_id: 1, fenced, ..Default::default() }.into();
+    assert_eq!(events(vec![vec![fence(1), fence(-1)]]), []);
+    let second = RegisterBrokerRecord { broker_id: 2, ..Default::default() }.into();
+    let records = vec![second, fence(-1), fence(1), fence(-1), fence(1), fence(0), broker(2), fence(-1)];
+    let down = || Event::BrokerDown { broker: 1 };
+    let expected = [down(), Event::BrokerReturned { broker: 1 }, down(), Event::BrokerRestarted { broker: 1 }];
+    assert_eq!(events(vec![records])[1..], expected);
 }
 
 #[test]
