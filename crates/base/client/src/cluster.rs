@@ -1,5 +1,7 @@
 //! Cluster metadata (brokers, leaders, coordinators) and the connections to the brokers.
 
+mod watch;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use crate::connection::Connection;
 use crate::error::{ClientError, check};
 use crate::security::Security;
 use crate::warnings::Warnings;
+pub(crate) use watch::BrokerWatch;
 
 /// The settings of a client.
 #[derive(Clone, Debug)]

@@ -326,7 +326,7 @@ impl Connection {
         }
     }
 
-    async fn wait_while_throttled(&self) {
+    pub(crate) async fn wait_while_throttled(&self) {
         let until = locked(&self.shared.waiting).throttled_until;
         if let Some(until) = until.filter(|until| *until > Instant::now()) {
             let _ = timeout_at(until, self.closed()).await;
