@@ -14,7 +14,7 @@ pub enum Effect {
         /// Whether to wait for `replica.fetch.backoff.ms` first, because the last request failed.
         backoff: bool,
     },
-    /// Append the records of the answer. If it has no complete batch, call [`Replica::log_flushed`](crate::Replica::log_flushed).
+    /// Append the records of the answer. If it has no complete batch, call [`Replica::log_advanced`](crate::Replica::log_advanced).
     AppendFetched {
         /// The leader epoch of the request. The log rejects the records if it knows a newer epoch.
         leader_epoch: i32,

@@ -112,7 +112,7 @@ impl Follower {
         self.probes_since_ms.is_none() && matches!(self.step, Step::Fetching(position) if position.offset > log.end)
     }
 
-    pub(crate) fn log_flushed(&mut self, log: &LogOffsets) -> Option<Effect> {
+    pub(crate) fn log_advanced(&mut self, log: &LogOffsets) -> Option<Effect> {
         if self.step == Step::Flushing { self.continue_fetching(log, false) } else { None }
     }
 

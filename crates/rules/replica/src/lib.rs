@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`Replica::role_changed`] | the metadata of the partition changed, or the broker started |
 //! | [`Replica::broker_changed`] | the broker of another replica was registered, fenced or unfenced, or is shutting down |
-//! | [`Replica::log_flushed`] | records of the log reached the disk, in any role; or the leader appended records that followers can read |
+//! | [`Replica::log_advanced`] | records of the log reached the disk, in any role; or the leader appended records that followers can read |
 //! | [`Replica::follower_fetched`] | a follower sent a fetch request to this leader |
 //! | [`Replica::isr_answered`] | the controller answered an AlterPartition request, or the request timed out |
 //! | [`Replica::fetch_answered`] | the leader answered a fetch request of this follower, or the request timed out |

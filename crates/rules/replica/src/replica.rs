@@ -159,11 +159,11 @@ impl Replica {
     }
 
     /// Notes that the disk has more records of the log, or that the followers of this leader can read more.
-    pub fn log_flushed(&mut self, now: Now) {
+    pub fn log_advanced(&mut self, now: Now) {
         match &mut self.role {
             Role::Leader(_) => self.leader_changed(now, false),
             Role::Follower(follower) => {
-                let fetch = follower.log_flushed(&now.log);
+                let fetch = follower.log_advanced(&now.log);
                 self.adopt_leader_offsets(&now.log);
                 self.effects.extend(fetch);
             }

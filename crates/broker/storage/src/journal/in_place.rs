@@ -1,6 +1,6 @@
 //! Writes in place: the thread that has made a small append also writes it, which saves two handovers between threads.
 //!
-//! After a quick write, the journal's thread *stands by*: it releases the [`Writer`] and sleeps for a moment. A small append does not wake
+//! After a quick write, the journal's thread *stands by*: it releases the [`JournalWriter`] and sleeps for a moment. A small append does not wake
 //! it then, but makes an offer to the broker. If the offer stays unanswered, the journal's thread writes the append when it wakes up.
 //!
 //! For measurements, see `docs/decisions/one-record.md`.
@@ -12,7 +12,7 @@ use host::threads::{MutexGuard, unlocked};
 
 use super::Journal;
 use super::queue::Queue;
-use super::writer::Writer;
+use super::writer::JournalWriter;
 
 /// The longest time for which an offer stays unanswered, or a slow write in place stays unnoticed.
 const STANDBY: Duration = Duration::from_millis(5);
@@ -64,7 +64,7 @@ impl Journal {
     }
 
     /// Lets other threads write for a moment, unless the journal's thread has work.
-    pub(super) fn stand_by(&self, writer: &mut MutexGuard<'_, Writer>) {
+    pub(super) fn stand_by(&self, writer: &mut MutexGuard<'_, JournalWriter>) {
         unlocked(writer, || {
             let mut queue = self.queue.lock();
             if queue.is_idle() {

@@ -48,7 +48,7 @@ use ring::Ring;
 use scan::Unreadable;
 use waiters::Waiters;
 use wipe::WrittenBlocks;
-use writer::Writer;
+use writer::JournalWriter;
 
 /// A position in the journal: the number of an entry, counted from 1 over all logs of a log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -71,7 +71,7 @@ pub struct Journal {
     path: std::path::PathBuf,
     limits: JournalLimits,
     /// Held by the thread that writes. Acquire it before all other locks.
-    writer: Mutex<Writer>,
+    writer: Mutex<JournalWriter>,
     offer: OnceLock<in_place::Offer>,
     queue: Mutex<Queue>,
     /// Whether the queue rejects any entries. Readable without the lock of the queue.
@@ -242,7 +242,7 @@ impl Journal {
             file,
             path,
             limits,
-            writer: Mutex::new(Writer::new()),
+            writer: Mutex::new(JournalWriter::new()),
             offer: OnceLock::new(),
             queue: Mutex::new(Queue::starting_after(durable)),
             is_refusing: AtomicBool::new(false),

@@ -17,16 +17,20 @@ use super::{Journal, Lsn};
 use crate::StorageError;
 
 /// The right to write the journal, with the buffers for it.
-pub(super) struct Writer {
+pub(super) struct JournalWriter {
     frame: FrameBuffer,
     group: Group,
     /// Whether the last write was quick, and no standby has begun since then.
     was_quick: bool,
 }
 
-impl Writer {
-    pub(super) fn new() -> Writer {
-        Writer { frame: FrameBuffer::new(), group: Group { entries: Vec::new(), first_lsn: 0 }, was_quick: false }
+impl JournalWriter {
+    pub(super) fn new() -> JournalWriter {
+        JournalWriter {
+            frame: FrameBuffer::new(),
+            group: Group { entries: Vec::new(), first_lsn: 0 },
+            was_quick: false,
+        }
     }
 }
 
@@ -112,17 +116,18 @@ impl Journal {
     /// Writes the first entries of the queue, and announces their outcome.
     pub(super) fn write_next(
         &self,
-        writer: &mut Writer,
+        writer: &mut JournalWriter,
         mut queue: MutexGuard<'_, Queue>,
         ring_bytes: u64,
         clock: &dyn Clock,
     ) {
-        let (Writer { frame, group, was_quick }, begun) = (writer, clock.monotonic());
+        let (JournalWriter { frame, group, was_quick }, begun) = (writer, clock.monotonic());
         group.first_lsn = self.durable().0 + 1;
         queue.take(frame_payload_bytes(ring_bytes), &mut group.entries);
         self.begin_turns(queue);
         group.entries.iter_mut().for_each(|queued| queued.entry.omit_flushed());
         let written = self.write_group(group, frame, clock);
+        // Unlike the time of a frame, this includes the wait for space, which must not happen in place.
         *was_quick = clock.monotonic().saturating_sub(begun) <= QUICK_WRITE_MAX;
         match written {
             Ok(()) => self.announce(group),

@@ -31,7 +31,7 @@ impl Log {
         readers.expire(high_watermark, now);
         let needed = readers.needed_from(high_watermark);
         drop(readers);
-        if self.follows_readers() && self.context.budget.must_release() {
+        if self.follows_readers() && self.context.budget.start_release_if_due() {
             self.evict_below(needed);
         }
     }

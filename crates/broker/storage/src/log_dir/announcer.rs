@@ -81,12 +81,6 @@ impl LogDir {
         assert!(self.context.announcer.listener.set(listener).is_ok(), "the log directory already has a listener");
     }
 
-    /// Accepts an [offer](crate::Journal::offer_writes) of the journal. Blocks for one write, or leaves the appends to the journal's thread.
-    /// The caller must hold no lock that a callback needs.
-    pub fn write_in_place(&self) {
-        self.context.journal.write_in_place(&*self.context.host.clock);
-    }
-
     /// Calls the watchers of all logs whose high watermark has changed since the last call.
     pub fn call_watchers(&self) {
         self.context.announcer.call_watchers();

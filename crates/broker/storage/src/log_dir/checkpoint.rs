@@ -42,7 +42,7 @@ impl Context {
         }
         self.budget.evict();
         self.announcer.announce();
-        if self.budget.must_release() {
+        if self.budget.start_release_if_due() {
             self.budget.release(self.all_logs());
         }
         done

@@ -127,8 +127,9 @@ impl Budget {
         self.used_bytes.load(Ordering::Acquire) > factor * SMALL_TAILS_BYTES.min(self.bytes_max / 4)
     }
 
-    /// Whether the logs must release the batches that no reader needs. Stays true until a checkpoint has packed the others.
-    pub(crate) fn must_release(&self) -> bool {
+    /// Starts to release the batches that no reader needs, if the tails are large. Returns whether a release is under way. It lasts until
+    /// a checkpoint has packed the other batches.
+    pub(crate) fn start_release_if_due(&self) -> bool {
         let is_large = self.exceeds_small_size(1);
         self.is_releasing.fetch_or(is_large, Ordering::AcqRel) || is_large
     }
@@ -144,7 +145,7 @@ impl Budget {
         self.is_releasing.fetch_or(unpacked_logs > 0, Ordering::AcqRel);
         self.evictable.lock().retain(|(log, below)| log.upgrade().is_some_and(|log| !log.is_below_tail(below - 1)));
         // Readers also advance or leave after the last append, so a further checkpoint must follow.
-        if let Some(log) = logs.iter().find(|log| log.awaits_readers()).filter(|_| self.must_release()) {
+        if let Some(log) = logs.iter().find(|log| log.awaits_readers()).filter(|_| self.start_release_if_due()) {
             log.mark_dirty();
         }
     }

@@ -97,6 +97,12 @@ impl LogDir {
         &self.context.journal
     }
 
+    /// Accepts an [offer](Journal::offer_writes) of the journal. Blocks for one write, or leaves the appends to the journal's thread.
+    /// The caller must hold no lock that a callback needs.
+    pub fn write_in_place(&self) {
+        self.context.journal.write_in_place(&*self.context.host.clock);
+    }
+
     /// Returns the log of a partition, if it exists.
     pub fn log(&self, partition: &TopicPartition) -> Option<Arc<Log>> {
         self.context.logs.read().get(partition).cloned()

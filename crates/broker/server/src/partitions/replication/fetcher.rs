@@ -392,7 +392,7 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     }
     // After a failed flush, the log discards the records, and the follower fetches them again.
     let _ = acknowledgements.wait(appended).await;
-    answers.iter().for_each(|answered| answered.replica.log_flushed());
+    answers.iter().for_each(|answered| answered.replica.log_advanced());
     if let Some(lsn) = answers.iter().filter_map(|answered| answered.replica.take_new_log_start()).max() {
         let _ = acknowledgements.wait_for_journal(lsn).await;
     }

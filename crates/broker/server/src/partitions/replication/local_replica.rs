@@ -111,7 +111,7 @@ struct Location {
 
 impl Location {
     fn new(replica: Weak<LocalReplica>, log: &Arc<Log>, directory: &OpenDirectory) -> Arc<Location> {
-        let changed = move || replica.upgrade().iter().for_each(|replica| replica.log_flushed());
+        let changed = move || replica.upgrade().iter().for_each(|replica| replica.log_advanced());
         // The clocks of the followers start with the append. Otherwise their disks would seem quicker than the leader's.
         let _flushes = log.watch_up_to(ReadLimit::Shared, Arc::new(changed));
         Arc::new(Location { log: Arc::clone(log), directory: directory.clone(), _flushes })
@@ -326,15 +326,15 @@ impl LocalReplica {
         );
     }
 
-    pub(super) fn log_flushed(&self) {
-        self.input(Replica::log_flushed);
+    pub(super) fn log_advanced(&self) {
+        self.input(Replica::log_advanced);
     }
 
     /// `write_ms` has the mean duration of the writes since the last tick, for each log directory that has finished any.
     pub(super) fn tick(&self, write_ms: &BTreeMap<Uuid, i64>) {
         self.input(|rules, now| {
             // The log calls no watcher when it discards appends after a disk error.
-            rules.log_flushed(now);
+            rules.log_advanced(now);
             write_ms.get(&self.location.load().directory.id).inspect(|write_ms| rules.disk_measured(now, **write_ms));
             rules.tick(now);
             let log_start = now.log.visible_start();
@@ -371,7 +371,7 @@ impl LocalReplica {
 
 /// The follower.
 impl LocalReplica {
-    /// Handles the leader's answer. The caller does the returned work, and then calls `log_flushed` or `truncated`.
+    /// Handles the leader's answer. The caller does the returned work, and then calls `log_advanced` or `truncated`.
     pub(super) fn fetch_answered(
         &self,
         position: &FetchPosition,

@@ -252,6 +252,7 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
         let all = replicas.all();
         replicas.shared.witness.iter().for_each(|witness| witness.note_partitions(all.len()));
+        // Each log has its own flag, because the metadata log in the same directory must never share.
         let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
         all.iter().for_each(|replica| replica.log().share_unflushed(can_renew_epochs));
         all.iter().for_each(|replica| replica.tick(&write_ms));

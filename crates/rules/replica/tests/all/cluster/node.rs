@@ -189,7 +189,7 @@ impl Node {
         self.log.flush();
         match truncated_in {
             Some(epoch) => self.input(outside, &[], |replica, now| replica.truncated(now, epoch)),
-            None => self.input(outside, &[], Replica::log_flushed),
+            None => self.input(outside, &[], Replica::log_advanced),
         }
     }
 

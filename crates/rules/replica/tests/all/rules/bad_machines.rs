@@ -109,7 +109,7 @@ impl Load {
     fn run(&mut self, seconds: i64, write_ms: i64, delays_ms: &[(i32, i64)]) -> &mut Load {
         for _ in 0..seconds {
             self.second += 1;
-            self.leader.log_flushed(self.at(0));
+            self.leader.log_advanced(self.at(0));
             self.leader.commit_awaited(self.at(0).uptime_ms, if self.acks_all { self.at(0).log.end } else { 0 });
             for &(id, delay_ms) in delays_ms {
                 let now = self.at(delay_ms);

@@ -125,14 +125,14 @@ fn the_high_watermark_waits_for_the_leaders_own_disk() {
     let behind = Now { uptime_ms: 1, log: log(0, 12, 10) };
     assert_eq!(fetched(&mut leader, behind, fetch(2, 12)), Ok(None));
     assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 10 }]);
-    leader.log_flushed(now(2, 12));
+    leader.log_advanced(now(2, 12));
     assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 12 }]);
 }
 
 #[test]
 fn the_high_watermark_stays_while_the_isr_is_smaller_than_min_insync_replicas() {
     let mut leader = leader(&[1]);
-    leader.log_flushed(now(1, 12));
+    leader.log_advanced(now(1, 12));
     assert_eq!(effects(&mut leader), []);
     leader.configure(now(2, 12), Settings { min_insync_replicas: 1, ..SETTINGS });
     assert_eq!(effects(&mut leader), [Effect::RaiseHighWatermark { offset: 12 }]);
@@ -231,7 +231,7 @@ fn a_follower_at_the_end_of_an_idle_log_lags_only_after_the_log_grows() {
     assert_eq!(fetched(&mut leader, now(1, 10), fetch(2, 10)), Ok(None));
     effects(&mut leader);
     leader.tick(now(1_000_000, 10));
-    leader.log_flushed(now(2_000_000, 11));
+    leader.log_advanced(now(2_000_000, 11));
     leader.tick(now(2_010_000, 11));
     assert_eq!(effects(&mut leader), []);
     leader.tick(now(2_010_001, 11));
@@ -411,9 +411,9 @@ fn a_follower_fetches_again_only_after_its_disk_has_the_records() {
     let raise = [Effect::RaiseLogStart { offset: 3 }, Effect::RaiseHighWatermark { offset: 10 }];
     let [log_start, high_watermark] = raise;
     assert_eq!(effects(&mut follower), [log_start, high_watermark, Effect::AppendFetched { leader_epoch: 5 }]);
-    follower.log_flushed(Now { uptime_ms: 2, log: log(3, 14, 11) });
+    follower.log_advanced(Now { uptime_ms: 2, log: log(3, 14, 11) });
     assert_eq!(effects(&mut follower), [Effect::RaiseHighWatermark { offset: 11 }]);
-    follower.log_flushed(Now { uptime_ms: 3, log: log(3, 14, 14) });
+    follower.log_advanced(Now { uptime_ms: 3, log: log(3, 14, 14) });
     let [high_watermark, fetch] = <[Effect; 2]>::try_from(effects(&mut follower)).expect("two effects");
     assert_eq!(high_watermark, Effect::RaiseHighWatermark { offset: 12 });
     assert_eq!(position(&[fetch]).offset, 14);

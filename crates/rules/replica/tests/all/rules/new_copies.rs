@@ -114,7 +114,7 @@ fn a_new_copy_accepts_the_gaps_of_any_leader_until_it_is_in_sync() {
     let next = |isr| PartitionState { leader: Some(3), ..next_epoch(isr, &[]) };
     follower.role_changed(now(4, 5), &next(&[1, 3]));
     assert!(matches!(meets(&mut follower, now(5, 5), RECORDS, OLD), Effect::AppendFetched { .. }));
-    follower.log_flushed(now(6, 10));
+    follower.log_advanced(now(6, 10));
     follower.role_changed(now(6, 10), &next(&[1, 2, 3]));
     follower.role_changed(now(7, 10), &next(&[1, 3]));
     assert!(matches!(meets(&mut follower, now(8, 10), RECORDS, OLD), Effect::StartAnew { .. }));
@@ -127,7 +127,7 @@ fn a_long_pause_restarts_a_new_copy_but_regular_pauses_do_not() {
     for (start_ms, effect) in [(0, START_ANEW), (9_000, APPEND)] {
         follower.truncated(now(start_ms, 0), 5);
         assert_eq!(meets(&mut follower, now(start_ms, 0), RECORDS, OLD), APPEND);
-        follower.log_flushed(now(start_ms, 10));
+        follower.log_advanced(now(start_ms, 10));
         assert_eq!(meets(&mut follower, now(start_ms + 9_000, 10), RECORDS, OLD), effect);
     }
 }

@@ -104,7 +104,7 @@ fn neither_a_slow_witness_nor_a_slow_disk_changes_the_partition() {
         for end in 11..100 {
             let at_ms = (end - 11) * 2_000;
             leader.commit_awaited(0, end);
-            leader.log_flushed(now(at_ms, end));
+            leader.log_advanced(now(at_ms, end));
             fetched(&mut leader, now(at_ms + witness_ms, end), fetch(3, end)).unwrap();
             leader.disk_measured(now(at_ms + 2_000, end), write_ms);
             leader.tick(now(at_ms + 2_000, end));
