@@ -60,22 +60,21 @@ impl Timing {
     }
 }
 
-/// The start and the end of a connection's last long wait for the followers. The connection does not poll most of the later requests
+/// The start and the end of a connection's last run of waits for the followers. The connection does not poll most of the later requests
 /// meanwhile, so they notice their flush late.
 #[derive(Default)]
 pub(super) struct FollowerWait(Option<(Instant, Instant)>);
 
 impl FollowerWait {
-    const MIN: Duration = Duration::from_millis(100);
-
     /// Records the wait of the next request. Returns how long the request was behind the previous wait, before its own began.
     pub(super) fn note(&mut self, timing: &Timing, followers: Duration) -> Duration {
         let flushed = timing.returned + timing.remote().saturating_sub(followers);
         let behind = self.0.map(|(from, to)| to.min(flushed).saturating_duration_since(from.max(timing.returned)));
-        if followers >= Self::MIN {
-            self.0 = Some((flushed, timing.done));
+        let behind = behind.unwrap_or_default();
+        if !followers.is_zero() {
+            self.0 = Some((flushed - behind, timing.done));
         }
-        behind.unwrap_or_default()
+        behind
     }
 }
 
@@ -111,11 +110,11 @@ mod tests {
     #[test]
     fn only_the_requests_during_a_wait_for_the_followers_are_behind_it() {
         let (start, ms, mut wait) = (Instant::now(), Duration::from_millis, FollowerWait::default());
-        let requests = [(0, 2000, 1990), (5, 2001, 0), (50, 2002, 0), (60, 2003, 1933), (3000, 5000, 0)];
+        let requests = [(0, 2000, 1990), (5, 2001, 0), (50, 2002, 0), (60, 2090, 80), (70, 2091, 0), (3000, 5000, 0)];
         let behind = requests.map(|(returned, done, followers)| {
             let timing = Timing { done: start + ms(done), ..Timing::started(start, start, start + ms(returned)) };
             wait.note(&timing, ms(followers)).as_millis()
         });
-        assert_eq!(behind, [0, 1990, 1950, 10, 0]);
+        assert_eq!(behind, [0, 1990, 1950, 1940, 2020, 0]);
     }
 }
