@@ -53,11 +53,12 @@ PLANS = {
 FIGURES = [figure for figure in figures.FIGURES if figure.variant == YEOUL and not figure.key.endswith("_max_s")]
 # The figures with a panel in the chart of their section.
 PANELS = {
-    "serial_p50_ms": "One node: time for a record", "serial_cpu_us": "One node: CPU for a record",
-    "cluster-serial_p50_ms": "Three nodes: time for a record", "cluster-serial_cpu_us": "Three nodes: CPU for a record",
+    "serial_p50_ms": "One node: median time for a record", "serial_cpu_us": "One node: CPU for a record",
+    "cluster-serial_p50_ms": "Three nodes: median time for a record", "cluster-serial_cpu_us": "Three nodes: CPU for a record",
     "trickle_cpu_us": "2,000 records/s: CPU for a record", "trickle-1000_cpu_us": "… with 1,000 partitions",
     "start_s": "Start, until the first record", "restart_killed_s": "Restart after kill -9",
     "produce_mb_s": "Produce 2 GB", "produce_cpu_s_gb": "Produce 2 GB: broker CPU",
+    "consume_mb_s": "Catch-up read of 2 GB", "loaded_resident_mb": "Memory after that",
     "produce-long_mb_s": "Produce 12 GB", "produce-slow_mb_s": "Produce 0.8 GB to a slow disk",
     "kill_broker_s": "Failover: killed leader", "kill_controller_s": "Failover: killed controller",
     "pause_broker_s": "Failover: silent leader", "pause_controller_s": "Failover: silent controller",
