@@ -21,6 +21,8 @@ pub(crate) use self::parking::{Changes, Subscription};
 pub(crate) use self::sessionless::{Conditions, Sessionless};
 use crate::security::client_state::{Lease, Table};
 
+/// The first version whose response can report a diverging epoch.
+const DIVERGING_EPOCH_SINCE: i16 = 12;
 /// The first version that identifies topics by id.
 pub(crate) const TOPIC_IDS_SINCE: i16 = 13;
 /// Requests a new session.
@@ -145,7 +147,8 @@ pub(crate) struct Session {
     acl_fingerprint: u128,
     /// The epoch that the next request must contain.
     next_epoch: i32,
-    uses_topic_ids: bool,
+    /// The version of the last request.
+    version: i16,
     follower_id: Option<i32>,
     last_used_ms: i64,
     partitions: IndexMap<PartitionKey, Remembered>,
@@ -243,7 +246,7 @@ impl FetchSessions {
         if session.next_epoch != request.session_epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
-        if session.uses_topic_ids != (version >= TOPIC_IDS_SINCE) {
+        if (session.version >= TOPIC_IDS_SINCE) != (version >= TOPIC_IDS_SINCE) {
             return Err(ErrorCode::FetchSessionTopicIdError);
         }
         if std::mem::replace(&mut session.acl_fingerprint, owner.acl_fingerprint) != owner.acl_fingerprint {
@@ -252,7 +255,7 @@ impl FetchSessions {
         let count = session.partition_count();
         session.update(request, version);
         let has_other_partitions = session.partition_count() != count || !request.forgotten_topics_data.is_empty();
-        if has_other_partitions && !session.try_count(owner) {
+        if !session.try_version(version) || (has_other_partitions && !session.try_count(owner)) {
             drop(session);
             self.close(request.session_id);
             return Err(ErrorCode::FetchSessionIdNotFound);
@@ -308,7 +311,7 @@ impl FetchSessions {
             lease,
             acl_fingerprint: owner.acl_fingerprint,
             next_epoch: 1,
-            uses_topic_ids: version >= TOPIC_IDS_SINCE,
+            version,
             follower_id,
             last_used_ms: uptime_ms,
             partitions: remembered.collect(),
@@ -382,6 +385,14 @@ impl Session {
     /// Whether this follower fetches the partition here. A follower uses a single session for each partition.
     fn replicates(&self, follower_id: i32, key: &PartitionKey) -> bool {
         self.follower_id == Some(follower_id) && (self.partitions.contains_key(key) || self.parked.contains_key(key))
+    }
+
+    /// Continues in this version. Returns false if its responses could not report that a remembered epoch diverges.
+    fn try_version(&mut self, version: i16) -> bool {
+        let previous = std::mem::replace(&mut self.version, version);
+        let loses_epochs = previous >= DIVERGING_EPOCH_SINCE && version < DIVERGING_EPOCH_SINCE;
+        let mut all = self.partitions.values().chain(self.parked.values());
+        !loses_epochs || all.all(|known| known.requested.last_fetched_epoch < 0)
     }
 
     /// Applies the changes in a request.

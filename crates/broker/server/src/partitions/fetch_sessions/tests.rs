@@ -90,6 +90,17 @@ fn a_session_may_begin_without_partitions() {
 }
 
 #[test]
+fn a_session_with_fetched_epochs_ends_in_a_version_that_cannot_report_their_divergence() {
+    for (last_fetched_epoch, expected) in [(-1, None), (0, Some(ErrorCode::FetchSessionIdNotFound))] {
+        let (sessions, mut initial) = (with_slots(10), request(0, 0, &[(0, 5)]));
+        initial.topics[0].partitions[0].last_fetched_epoch = last_fetched_epoch;
+        sessions.begin(&initial, VERSION, alice(), 0, 77).unwrap();
+        assert_eq!(refusal(sessions.begin(&request(77, 1, &[]), VERSION, alice(), 0, 0)), None);
+        assert_eq!(refusal(sessions.begin(&request(77, 2, &[]), 11, alice(), 0, 0)), expected);
+    }
+}
+
+#[test]
 fn requests_with_a_wrong_session_or_epoch_get_kafkas_errors() {
     let sessions = with_slots(10);
     let initial = request(0, 0, &[(0, 5)]);
