@@ -14,8 +14,9 @@ from collections import Counter
 
 from confluent_kafka import Consumer
 
-from tests.harness.broker import Broker, free_ports
+from tests.harness.broker import Broker
 from tests.harness.checks import same
+from tests.harness.ports import reserve_port
 from tests.operations.lag.keyed_jobs import KeyedJobs
 
 RECORDS = round(20_000 * float(os.environ.get("SCALE", "1")))
@@ -55,7 +56,7 @@ def drain(broker, port, name, start):
 
 
 def main():
-    port = free_ports(3)[2]
+    port = reserve_port()
     print("| group | seconds | … until the first record | busy members | records of a member | bytes sent for each record |\n|---|" + "--:|" * 5)
     with tempfile.TemporaryDirectory(prefix="yeoul-bench-") as home, Broker(home, properties={"yeoul.http.listener": f"127.0.0.1:{port}"}) as broker:
         serial = drain(broker, port, "consumer-group", start_consumer)

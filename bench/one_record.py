@@ -7,8 +7,8 @@ import time
 from bench import measure, replication
 from bench.replication import PARTITIONS
 from bench.throughput import whole
-from tests.harness.broker import free_ports
 from tests.harness.checks import check
+from tests.harness.ports import reserve_ports
 
 TOPIC, RECORD_BYTES = "small", 200
 SECONDS, WARM_UP_SECONDS, JVM_WARM_UP_SECONDS = 5, 1, 25
@@ -20,7 +20,7 @@ TRICKLE = {"rate": 2000, "bytes": RECORD_BYTES, "linger": 0}
 @contextlib.contextmanager
 def minimal_servers(home, count):
     """Starts a leader and its followers. Provides the leader's address and the ids of all processes."""
-    *followers, leader = addresses = [f"127.0.0.1:{port}" for port in free_ports(count)]
+    *followers, leader = addresses = [f"127.0.0.1:{port}" for port in reserve_ports(count)]
     with contextlib.ExitStack() as stack:
         def start(address):
             options = {"journal": home / address, "followers": ",".join(followers) if address == leader else ""}

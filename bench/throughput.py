@@ -5,7 +5,7 @@ import tempfile
 from dataclasses import dataclass
 
 from bench import measure, tools
-from tests.harness.broker import free_ports
+from tests.harness.ports import reserve_port
 
 GB = 1_000_000_000
 
@@ -80,7 +80,7 @@ def written(broker, name, scale):
 
 def client_limit_mb_s(scale):
     """Returns the rate of the first load to a server that discards all records."""
-    load, bootstrap = LOADS["produce"], f"127.0.0.1:{free_ports(1)[0]}"
+    load, bootstrap = LOADS["produce"], f"127.0.0.1:{reserve_port()}"
     server = measure.begin("minimal", bootstrap, topic="load", partitions=load.partitions)
     result = measure.drive("produce", bootstrap, topic="load", records=load.records(scale), **load.options())
     measure.finish(server)

@@ -5,7 +5,8 @@ import subprocess
 
 from bench import measure, throughput, tools
 from bench.throughput import GB, whole
-from tests.harness.broker import free_ports, yeoul_binary
+from tests.harness.broker import yeoul_binary
+from tests.harness.ports import reserve_port
 
 RECORD_BYTES = 1024
 HANDSHAKES_PER_S = 1000
@@ -15,7 +16,7 @@ def secure(broker):
     """Adds an SSL listener to a broker. Returns its port, and the path of the settings for clients."""
     home = broker.home / "security"
     tools.use_of([yeoul_binary(), "security", "init", home, "--curve", os.environ.get("CURVE", "P-256")])
-    port = free_ports(3)[2]
+    port = reserve_port()
     settings = broker.properties()
     broker.extra = {
         **broker.extra, **{key: f"{settings[key]},SSL://127.0.0.1:{port}" for key in ("listeners", "advertised.listeners")},

@@ -16,10 +16,10 @@ import struct
 import subprocess
 import sys
 import tempfile
-import threading
 from pathlib import Path
 
 from tests.harness.checks import Failure, check, wait_until
+from tests.harness.ports import reserve_ports
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 APACHE_KAFKA = REPOSITORY / "tests" / "apache-kafka"
@@ -28,40 +28,6 @@ CLUSTER_ID = "WW91bC10ZXN0LWNsdXN0ZQ"
 START_SECONDS_MAX = 180
 STOP_SECONDS_MAX = 30
 TEST_JVM = ["-Xmx512M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xshare:auto"]
-PORTS_PER_BLOCK = 64
-BLOCKS_LOCK = threading.Lock()
-
-
-@functools.cache
-def reserve_block(number):
-    """A socket whose name reserves a block of ports until this process ends. None if another process has the block."""
-    reservation = socket.socket(socket.AF_UNIX)
-    try:
-        reservation.bind(f"\0yeoul-test-ports-{number}")
-    except OSError:
-        reservation.close()
-        return None
-    return reservation
-
-
-def free_ports(count):
-    """Free ports on the loopback interface, below the range for outgoing connections. No other process gets them from this function, but
-    this process gets them again while they are free."""
-    found = []
-    start = 15000 + (os.getpid() * 37) % 15000
-    for port in range(start - start % PORTS_PER_BLOCK, 32000):
-        with BLOCKS_LOCK:
-            if not reserve_block(port // PORTS_PER_BLOCK):
-                continue
-        with socket.socket() as listener:
-            try:
-                listener.bind(("127.0.0.1", port))
-                found.append(port)
-            except OSError:
-                continue
-        if len(found) == count:
-            return found
-    raise Failure("no free ports")
 
 
 def yeoul_binary():
@@ -131,7 +97,7 @@ class Broker:
         self.home = Path(home)
         self.data = self.home / "data"
         self.log = self.home / "broker.log"
-        self.port, self.controller_port = free_ports(2)
+        self.port, self.controller_port = reserve_ports(2)
         self.bootstrap = f"127.0.0.1:{self.port}"
         self.extra = properties or {}
         self.jvm = jvm

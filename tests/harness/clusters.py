@@ -15,12 +15,11 @@ import os
 import shutil
 import signal
 import tempfile
-import threading
 from collections import namedtuple
 from pathlib import Path
 
 from tests.harness import wire
-from tests.harness.broker import START_SECONDS_MAX, TEST_JVM, Broker, default_kind, free_ports
+from tests.harness.broker import START_SECONDS_MAX, TEST_JVM, Broker, default_kind
 from tests.harness.checks import Failure, check, wait_until
 from tests.harness.schema import errors
 
@@ -28,18 +27,9 @@ BROKER, CONTROLLER, COMBINED, WITNESS = "broker", "controller", "broker,controll
 WITH_WITNESS = (COMBINED, COMBINED, WITNESS)
 SECONDS_MAX = 90
 METADATA_LOG = {"topics": [{"topic_name": "__cluster_metadata", "partitions": [{"partition_index": 0}]}]}
-ASSIGNED_PORTS, PORTS_LOCK = set(), threading.Lock()
 
 # `replicas` is a list, `isr` and `elr` are sets of node ids.
 Partition = namedtuple("Partition", "leader epoch replicas isr elr")
-
-
-def assign_ports():
-    """Two ports that no other node of this process has, even if that node is down."""
-    with PORTS_LOCK:
-        ports = [port for port in free_ports(len(ASSIGNED_PORTS) + 2) if port not in ASSIGNED_PORTS][:2]
-        ASSIGNED_PORTS.update(ports)
-    return ports
 
 
 def error_of(fields):
@@ -53,7 +43,6 @@ class Node(Broker):
     def __init__(self, cluster, node_id, roles, kind):
         super().__init__(f"{cluster.home}/{node_id}", kind, jvm=cluster.jvm)
         self.cluster, self.id, self.roles = cluster, node_id, roles
-        self.port, self.controller_port = assign_ports()
         self.listen_on("127.0.0.1")
         self.is_paused = False
         # The path of another build of Yeoul.

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from tests.harness.broker import START_SECONDS_MAX, Runner
 from tests.harness.checks import check, wait_until
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_port, reserve_ports
 
 AZURITE_VERSION = "3.35.0"
 
@@ -42,7 +42,7 @@ class SeaweedFs(Server):
 
     def __init__(self, home, bucket):
         names = [f"-{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
-        ports = [port for _ in names[::2] for port in assign_ports()]
+        ports = reserve_ports(len(names))
         self.bucket, self.url, self.address = bucket, f"s3://{bucket}", f"127.0.0.1:{ports[0]}"
         program = shutil.which("weed", path=f"{cache() / 'seaweedfs' / 'bin'}:{os.environ['PATH']}")
         check(program, "SeaweedFS is missing: `tests/run tiering` installs it")
@@ -81,7 +81,7 @@ class Azurite(Server):
     ACCOUNT, SECRET = "yeoul", base64.b64encode(b"yeoul-container-secret").decode()
 
     def __init__(self, home, bucket):
-        folder, port = cache() / f"azurite-{AZURITE_VERSION}", assign_ports()[0]
+        folder, port = cache() / f"azurite-{AZURITE_VERSION}", reserve_port()
         self.bucket, self.url, self.address = bucket, f"az://{bucket}", f"127.0.0.1:{port}"
         program = folder / "node_modules" / ".bin" / "azurite-blob"
         if not program.exists():

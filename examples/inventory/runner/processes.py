@@ -33,7 +33,7 @@ def say(message):
 
 def free_port():
     """A free port whose successor is also free, below the range of outgoing connections."""
-    for port in random.sample(range(15000, 32000, 2), 100):
+    for port in random.sample(range(10000, 15000, 2), 100):
         with socket.socket() as first, socket.socket() as second, contextlib.suppress(OSError):
             first.bind(("127.0.0.1", port))
             second.bind(("127.0.0.1", port + 1))

@@ -10,8 +10,9 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.compatibility.clients.observer import Observer
 from tests.compatibility.clients.proxy import Proxy
-from tests.harness.broker import Broker, free_ports, java, yeoul_binary
+from tests.harness.broker import Broker, java, yeoul_binary
 from tests.harness.checks import Failure, check, wait_until
+from tests.harness.ports import reserve_port
 
 GROUP, TOPIC, LATER_TOPIC, PARTITIONS = "converting", "orders", "orders-later", 6
 SECONDS_MAX = 60
@@ -186,7 +187,7 @@ class Group:
 def observed_broker(home, kind):
     """Apache Kafka ignores the setting for metrics."""
     broker = Broker(home, kind, PROPERTIES)
-    broker.metrics_port = min(set(free_ports(3)) - {broker.port, broker.controller_port})
+    broker.metrics_port = reserve_port()
     broker.extra = {**broker.extra, "yeoul.http.listener": f"127.0.0.1:{broker.metrics_port}"}
     return broker
 

@@ -4,8 +4,9 @@ import json
 import subprocess
 
 from tests.compatibility.commands.cases import DIRECTORY, Case
-from tests.harness.broker import CLUSTER_ID, Broker, free_ports, yeoul_binary
+from tests.harness.broker import CLUSTER_ID, Broker, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port
 
 PASSWORD = "a=b,c"
 # An argument for formatting cannot contain a comma.
@@ -37,7 +38,7 @@ class ApacheKafka(Formatted):
 
     def __init__(self, home):
         super().__init__(home, "apache-kafka")
-        self.scram_port = free_ports(3)[2]
+        self.scram_port = reserve_port()
 
     def properties(self):
         properties = super().properties()

@@ -12,8 +12,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.compatibility.commands.cases import Case
-from tests.harness.broker import free_ports, receive
+from tests.harness.broker import receive
 from tests.harness.checks import check
+from tests.harness.ports import reserve_port
 
 SECONDS_MAX = 20
 # Settings with short timeouts, and the resulting time limit.
@@ -188,12 +189,12 @@ def nobody(commands):
     """Without a server, tools that write or query must fail in time."""
     patient = ("console-consumer", "consumer-perf-test", "verifiable-consumer", "verifiable-producer",
                "console-share-consumer", "share-consumer-perf-test", "verifiable-share-consumer")
-    of_all(commands, "cannot connect", f"127.0.0.1:{free_ports(1)[0]}", [tool for tool in TOOLS if tool[0] not in patient])
+    of_all(commands, "cannot connect", f"127.0.0.1:{reserve_port()}", [tool for tool in TOOLS if tool[0] not in patient])
 
 
 def nobody_to_read_from(commands):
     """Without a server, consumers must wait. With a timeout they must exit with 0, as Kafka's do."""
-    nowhere = f"127.0.0.1:{free_ports(1)[0]}"
+    nowhere = f"127.0.0.1:{reserve_port()}"
     code, out, error, seconds, _ = ended(commands, "console-consumer", nowhere, "--topic", "t", "--timeout-ms", "1500")
     check(code == 0 and "Processed a total of 0 messages" in error, f"it exited with {code}: {error[-500:]}")
     check("cannot connect" in error and 1.4 < seconds < GIVES_UP_IN, f"it ended after {seconds:.1f} s: {error[-500:]}")
@@ -210,7 +211,7 @@ def older(commands):
 def one_of_the_list(commands):
     """An unavailable or invalid server in the list must not matter if another server responds."""
     with OtherServer(by_id(SAYS["HTTP"][0])) as it:
-        for other in (f"127.0.0.1:{free_ports(1)[0]}", it.address, "nobody.invalid:9092"):
+        for other in (f"127.0.0.1:{reserve_port()}", it.address, "nobody.invalid:9092"):
             for servers in (f"{other},{commands.broker.bootstrap}", f"{commands.broker.bootstrap},{other}"):
                 code, out, error, seconds, _ = ended(commands, "topics", servers, "--list")
                 check(code == 0 and out and seconds < GIVES_UP_IN, f"{servers} exited with {code} in {seconds:.1f} s: {error}")

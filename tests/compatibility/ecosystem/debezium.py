@@ -6,7 +6,7 @@ from tests.compatibility.ecosystem.topics import Topic, wait_for
 from tests.compatibility.systems.connect import Cluster, Worker
 from tests.harness import postgres
 from tests.harness.checks import same
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_port
 
 ROWS = 500
 JSON = "org.apache.kafka.connect.json.JsonConverter"
@@ -73,7 +73,7 @@ class Table:
 
 
 def run(suite, broker):
-    port = assign_ports()[0]
+    port = reserve_port()
     properties = Cluster(broker.home, broker).properties() | {"plugin.path": postgres.plugins()}
     # A short session could end while the broker restarts.
     del properties["session.timeout.ms"]

@@ -10,8 +10,9 @@ from pathlib import Path
 from confluent_kafka import AcknowledgeType, Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.broker import Broker, default_kind, free_ports, java
+from tests.harness.broker import Broker, default_kind, java
 from tests.harness.checks import check, same, wait_until
+from tests.harness.ports import reserve_port
 from tests.harness.wire import Closed, Connection
 
 PROPERTIES = {
@@ -267,7 +268,7 @@ def crash(broker):
 
 def run(suite):
     # The broker takes the first two ports.
-    is_yeoul, http_port = default_kind() == "yeoul", free_ports(3)[2]
+    is_yeoul, http_port = default_kind() == "yeoul", reserve_port()
     properties = PROPERTIES | ({"yeoul.http.listener": f"127.0.0.1:{http_port}"} if is_yeoul else {})
     with tempfile.TemporaryDirectory(prefix="yeoul-share-delivery-") as home, Broker(home, properties=properties) as broker:
         results, errors = run_java(broker)

@@ -15,9 +15,9 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from tests.compatibility.systems.program import Program, write_properties
-from tests.harness.broker import free_ports
 from tests.harness.checks import check, wait_until
 from tests.harness.isolation import read_committed
+from tests.harness.ports import reserve_port
 
 LINES_A_STEP = 500
 START_SECONDS_MAX = 90
@@ -114,7 +114,7 @@ class Worker(Program):
     """A Connect worker with its REST interface."""
 
     def __init__(self, home, name, mode, properties, files=()):
-        (port,) = free_ports(1)
+        port = reserve_port()
         self.address = f"127.0.0.1:{port}"
         path = write_properties(Path(home) / f"{name}.properties", {**properties, "listeners": f"http://{self.address}"})
         super().__init__(home, name, [f"org.apache.kafka.connect.cli.Connect{mode}", path, *files])

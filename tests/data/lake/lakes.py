@@ -11,8 +11,9 @@ import duckdb
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from tests.harness.broker import Runner, default_kind, free_ports, yeoul_binary
+from tests.harness.broker import Runner, default_kind, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port
 
 PATIENCE_SECONDS = 120
 
@@ -22,8 +23,7 @@ class Lake(Runner):
 
     def __init__(self, broker, *flags, location=None, environment=None, bootstrap=None, port=None):
         self.location = location or str(broker.home.resolve() / "lake")
-        # A broker that is killed must find its ports free again.
-        port = port or next(port for port in free_ports(3) if port not in (broker.port, broker.controller_port))
+        port = port or reserve_port()
         self.url, self.log = f"http://127.0.0.1:{port}", broker.home / "lake.log"
         self.command = [yeoul_binary(), "lake", "--bootstrap-server", bootstrap or broker.bootstrap, "--location", self.location,
                         "--listen", f"127.0.0.1:{port}", *flags]

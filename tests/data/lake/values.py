@@ -13,8 +13,9 @@ from unittest.mock import patch
 
 from tests.data.lake.lakes import Lake, create_topic, declare, load_extension, producer_for, send
 from tests.data.sql.shell import DUCKDB, Shell
-from tests.harness.broker import Broker, free_ports
+from tests.harness.broker import Broker
 from tests.harness.checks import check, same
+from tests.harness.ports import reserve_ports
 
 AMOUNT = "12345678901234567.89"
 MIXED = 'STRUCT("text" VARCHAR)'
@@ -145,8 +146,7 @@ class Values:
 
 
 def run(suite):
-    # The broker takes the first free ports.
-    *_, console, catalog = free_ports(6)
+    console, catalog = reserve_ports(2)
     properties = {"yeoul.http.listener": f"127.0.0.1:{console}", "yeoul.console.lake.url": f"http://127.0.0.1:{catalog}"}
     with (tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, patch.dict(os.environ, PATH=f"{DUCKDB.parent}:{os.environ['PATH']}"),
           Broker(home, "yeoul", properties=properties) as broker, Lake(broker, port=catalog) as lake):

@@ -11,7 +11,7 @@ from tests.data.lake import spark
 from tests.data.lake.lakes import Lake, create_topic, summary
 from tests.data.lake.widening import clickhouse_session
 from tests.harness.checks import check, same, wait_until
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_port
 from tests.harness.postgres import connector, database, plugins
 
 SECONDS_MAX = 300
@@ -51,7 +51,7 @@ def lines(rows):
 
 
 def follow(broker):
-    port, dice, tables = assign_ports()[0], random.Random(os.environ.get("SEED", "1")), [f"{name}_public_items" for name in CONNECTORS]
+    port, dice, tables = reserve_port(), random.Random(os.environ.get("SEED", "1")), [f"{name}_public_items" for name in CONNECTORS]
     for table, (partitions, _) in zip(tables, CONNECTORS.values(), strict=True):
         create_topic(broker, table, partitions, mode="upsert", envelope="debezium")
     with database(port) as sql, Lake(broker, "--topics", ".*_items", "--commit-interval-ms", "200") as lake:

@@ -14,7 +14,7 @@ import fastavro
 
 from tests.harness.broker import Broker
 from tests.harness.checks import check, wait_until
-from tests.harness.clusters import ASSIGNED_PORTS, assign_ports
+from tests.harness.ports import reserve_port
 
 SECONDS_MAX = 60
 
@@ -62,8 +62,7 @@ class Registry:
 
 def add_registry(node):
     """Gives a node the registry's listener, and `node.registry` as its client."""
-    ASSIGNED_PORTS.update([node.port, node.controller_port])
-    address = f"127.0.0.1:{assign_ports()[0]}"
+    address = f"127.0.0.1:{reserve_port()}"
     node.extra, node.registry = {"yeoul.registry.listener": address, **node.extra}, Registry(f"http://{address}")
     return node
 

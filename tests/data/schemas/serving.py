@@ -16,7 +16,8 @@ from tests.harness import batch
 from tests.harness.broker import Broker, lists_a_broker
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import COMBINED, WITH_WITNESS, Cluster
-from tests.operations.console.listener import consecutive_ports, server
+from tests.harness.ports import reserve_server_port
+from tests.operations.console.listener import server
 from tests.operations.security.guarded import Client, acl, add_logins, expect
 from tests.operations.security.secured import Authority
 
@@ -129,7 +130,7 @@ def lost_records_free_no_id(broker):
 
 
 def a_taken_port_only_warns(home):
-    port = consecutive_ports(2)
+    port = reserve_server_port()
     words = [home / "log", "Stop with Ctrl-C", "--port", port, "--data", home / "default"]
     with server(*words) as said:
         # A broker of another suite can have the port.

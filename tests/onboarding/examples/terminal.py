@@ -7,8 +7,9 @@ import signal
 import subprocess
 from pathlib import Path
 
-from tests.harness.broker import REPOSITORY, TEST_JVM, free_ports, yeoul_binary
+from tests.harness.broker import REPOSITORY, TEST_JVM, yeoul_binary
 from tests.harness.checks import check, shortened
+from tests.harness.ports import reserve_local_cluster_port, reserve_port
 from tests.onboarding.examples.replacements import REPLACEMENTS
 
 SECONDS_MAX = 120
@@ -25,12 +26,10 @@ class Terminal:
     def __init__(self, home):
         self.home = Path(home)
         self.folder = self.home / "yeoul"
-        free = free_ports(32)
-        # A local cluster with four nodes uses seven consecutive ports.
-        port = next(port for port in free if set(range(port, port + 7)) <= set(free))
+        port = reserve_local_cluster_port()
         self.values = {
-            "home": self.home, "port": port, "controller_port": port + 1, "http_port": free[-1], "lake_port": free[-2],
-            "second_port": port + 2, "registry_port": free[-3],
+            "home": self.home, "port": port, "controller_port": port + 1, "http_port": reserve_port(), "lake_port": reserve_port(),
+            "second_port": port + 2, "registry_port": reserve_port(),
             "brokers": ",".join(f"127.0.0.1:{port + offset}" for offset in (0, 2, 4)),
             "venv": Path(os.environ["YEOUL_CACHE"]) / "venv"}
         self.link_package_managers()

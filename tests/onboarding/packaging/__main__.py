@@ -9,8 +9,9 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, free_ports, lists_a_broker, yeoul_binary
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, default_kind, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_server_port
 from tests.harness.suite import Suite
 from tests.onboarding.packaging.image.build import run
 from tests.onboarding.packaging.image.checks import check_images
@@ -37,7 +38,7 @@ class Packages:
 
     def notify(self, address):
         """The broker reports to systemd when it serves clients, and when it stops. An address with `@` is abstract."""
-        port, _ = free_ports(2)
+        port = reserve_server_port()
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
             systemd.bind(re.sub("^@", "\0", address))
             systemd.settimeout(START_SECONDS_MAX)

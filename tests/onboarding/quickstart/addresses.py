@@ -5,8 +5,9 @@ import re
 import socket
 import subprocess
 
-from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, Runner, free_ports, lists_a_broker, yeoul_binary
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, Runner, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_ports
 
 SECONDS_MAX = 60
 
@@ -16,7 +17,7 @@ class Server(Runner):
 
     def __init__(self, home, *words, **variables):
         home.mkdir(exist_ok=True)
-        self.port, self.controller_port, self.other_port = free_ports(3)
+        self.port, self.controller_port, self.other_port = reserve_ports(3)
         self.log = home / "server.log"
         words = [yeoul_binary(), "server", "--port", str(self.port), "--data", str(home / "data"), *map(self.local, words)]
         variables = {name: self.local(value) for name, value in variables.items()}
@@ -97,7 +98,7 @@ def same_directory(home):
     """Of two brokers that start on a new directory, one must run, and the other must say why it does not."""
     for number in range(5):
         data = home / "same" / str(number)
-        words = [[yeoul_binary(), "server", "--port", str(port), "--data", data] for port in free_ports(4)[::2]]
+        words = [[yeoul_binary(), "server", "--port", str(port), "--data", data] for port in reserve_ports(4)[::2]]
         both = [subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for line in words]
         try:
             wait_until(lambda: any(one.poll() is not None for one in both), START_SECONDS_MAX, "one of the brokers ends")

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
-from tests.harness.broker import START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, free_ports, lists_a_broker, yeoul_binary
+from tests.harness.broker import START_SECONDS_MAX, STOP_SECONDS_MAX, Broker, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port, reserve_server_port
 
 SECONDS_MAX = 60
 # A wrong address must be an error before a person gives up.
@@ -152,7 +153,7 @@ def transactions(home):
 
 def wrong_address():
     """One message, soon, with what to do. Consumers wait, but say so only once."""
-    address = f"127.0.0.1:{free_ports(1)[0]}"
+    address = f"127.0.0.1:{reserve_port()}"
     for words in (("topics", "--list"), ("produce", "--topic", "t")):
         begin = time.monotonic()
         done = yeoul(*words, "--bootstrap-server", address, stdin=subprocess.DEVNULL)
@@ -204,7 +205,7 @@ def mistakes(home):
         path = broker.write_properties()
         done = yeoul("storage", "format", "-t", yeoul("storage", "random-uuid").stdout.strip(), "-c", path)
         check(done.returncode == 1 and f"Start the broker: yeoul server {path}" in done.stderr, f"format said {done.stdout}{done.stderr}")
-        port = str(free_ports(1)[0])
+        port = str(reserve_server_port())
         closed = home / "closed"
         closed.mkdir(mode=0o500)
         # Without these capabilities, root also needs permission.
@@ -272,7 +273,7 @@ def has_ended(process):
 
 def json_lines(home):
     """With --log-format json every line must be JSON: of a start, of an error at the start, and of invalid arguments."""
-    port = str(free_ports(1)[0])
+    port = str(reserve_server_port())
     words = [yeoul_binary(), "server", "--log-format", "json", "--data", str(home / "json"), "--port", port]
     log = home / "json.log"
     with open(log, "wb") as out, subprocess.Popen(words, stdout=out, stderr=out) as server:

@@ -9,8 +9,9 @@ import socket
 import subprocess
 from pathlib import Path
 
-from tests.harness.broker import free_ports, yeoul_binary
+from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
+from tests.harness.ports import reserve_local_cluster_port
 
 SECONDS_MAX = 90
 NODES = [1, 2, 3, 4]
@@ -44,8 +45,7 @@ class LocalCluster:
     def __init__(self, home, nodes=NODES):
         self.nodes = nodes
         self.data, self.output = home / (f"여울 {len(nodes)} cluster" + "s" * 100), home / "cluster.out"
-        free = free_ports(64)
-        self.port = next(port for port in free if set(range(port, port + CONSOLE_OFFSET + len(NODES) + 1)) <= set(free))
+        self.port = reserve_local_cluster_port()
         self.brokers = ",".join(f"127.0.0.1:{self.port + 2 * (node - 1)}" for node in nodes)
         self.process, self.mark = None, 0
 

@@ -14,10 +14,11 @@ from pathlib import Path
 from confluent_kafka import Consumer, Producer
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
-from tests.harness.broker import REPOSITORY, Broker, free_ports
+from tests.harness.broker import REPOSITORY, Broker
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port, reserve_ports
 from tests.operations.console.members import form_group
-from tests.operations.console.listener import consecutive_ports, server, yeoul
+from tests.operations.console.listener import server, yeoul
 
 FOLDER = REPOSITORY / "examples" / "monitoring"
 SECONDS_MAX = 60
@@ -84,8 +85,7 @@ def monitored_broker(home):
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2", "-subj", "/CN=node", "-keyout", "-"],
         check=True, capture_output=True).stdout)
     broker = Broker(home, "yeoul")
-    broker.port, broker.controller_port, tls_port, broker.http_port = free_ports(4)
-    broker.bootstrap = f"127.0.0.1:{broker.port}"
+    tls_port, broker.http_port = reserve_ports(2)
     listeners = f"PLAINTEXT://{broker.bootstrap},SSL://127.0.0.1:{tls_port}"
     broker.extra = {
         "listeners": f"{listeners},CONTROLLER://127.0.0.1:{broker.controller_port}", "advertised.listeners": listeners,
@@ -179,7 +179,7 @@ def check_results(broker, port):
 @contextmanager
 def running_prometheus(home, settings):
     """Yields the port of a Prometheus with these settings."""
-    (port,) = free_ports(1)
+    port = reserve_port()
     path = home / "prometheus.yml"
     path.write_text(settings)
     command = ["prometheus", f"--config.file={path}", f"--storage.tsdb.path={home}/series", f"--web.listen-address=127.0.0.1:{port}"]
@@ -198,7 +198,7 @@ def prometheus_evaluates(broker):
 
 def prometheus_logs_in(home):
     """Follows docs/metrics.md, with other ports and paths."""
-    port, folder, page = consecutive_ports(4), home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
+    port, folder, page = reserve_ports(4)[0], home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
     commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
     yeoul("security", "init", folder, "--port", port)
     (folder / "yeoul.password").write_text("CHOOSE-ONE\n")

@@ -13,8 +13,9 @@ from pathlib import Path
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
-from tests.harness.broker import STOP_SECONDS_MAX, free_ports, yeoul_binary
+from tests.harness.broker import STOP_SECONDS_MAX, yeoul_binary
 from tests.harness.checks import Failure, check, same, wait_until
+from tests.harness.ports import reserve_server_port
 from tests.operations.console.web import SECONDS_MAX, Browser
 from tests.operations.lag.applications import lag, shell
 
@@ -61,7 +62,7 @@ def start_demo(home, port, path="", stderr=None):
 
 @contextmanager
 def running_demo(home, path=""):
-    (port,) = free_ports(1)
+    port = reserve_server_port()
     with start_demo(home, port, path) as process:
         try:
             yield Demo(process, port)
@@ -167,7 +168,7 @@ def hangup(demo, home):
 
 
 def early_stop(home):
-    (port,) = free_ports(1)
+    port = reserve_server_port()
     with start_demo(home, port, stderr=subprocess.PIPE) as process:
         try:
             wait_until(lambda: list(home.glob("*/stock-0")), SECONDS_MAX, "the shop has created its topics", 0.01)

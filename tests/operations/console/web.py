@@ -12,7 +12,7 @@ from http.cookies import SimpleCookie
 
 from tests.harness.broker import Broker
 from tests.harness.checks import check, wait_until
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_port
 from tests.operations.security.guarded import add_logins
 
 SECONDS_MAX = 60
@@ -22,8 +22,7 @@ INLINE = {"a", "b", "code", "mark", "small", "span", "time"}
 
 def add_console(node):
     """Gives a broker or a node of a cluster its own HTTP port, `node.http_port`."""
-    taken = {getattr(node, name, None) for name in ("port", "controller_port", "login_port", "controller_login_port")}
-    node.http_port = next(port for _ in taken for port in assign_ports() if port not in taken)
+    node.http_port = reserve_port()
     node.extra = {"yeoul.http.listener": f"127.0.0.1:{node.http_port}", **node.extra}
     return node
 

@@ -26,8 +26,9 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from tests.harness.batch import TRANSACTIONAL, batch, record
-from tests.harness.broker import Broker, frame, free_ports, lists_a_broker, receive, yeoul_binary
+from tests.harness.broker import Broker, frame, lists_a_broker, receive, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port
 from tests.harness.suite import Suite
 from tests.harness.wire import Connection
 
@@ -360,7 +361,7 @@ class SeenBroker(Broker):
 
     def __init__(self, home, properties=None):
         super().__init__(home, "yeoul")
-        (self.http_port,) = free_ports(3)[2:]
+        self.http_port = reserve_port()
         self.extra = {"yeoul.http.listener": f"127.0.0.1:{self.http_port}", **(properties or {})}
 
 

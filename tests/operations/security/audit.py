@@ -14,7 +14,8 @@ from pathlib import Path
 
 from tests.harness.broker import REPOSITORY, Broker, default_kind
 from tests.harness.checks import check, wait_until
-from tests.harness.clusters import BROKER, CONTROLLER, Cluster, assign_ports
+from tests.harness.clusters import BROKER, CONTROLLER, Cluster
+from tests.harness.ports import reserve_port
 from tests.harness.wire import whole_request
 from tests.operations.security.guarded import ALL_ACLS, SECONDS_MAX, Client, acl, add_logins
 
@@ -245,7 +246,7 @@ def run(suite):
         return
     with tempfile.TemporaryDirectory(prefix="yeoul-audit-") as home:
         broker = add_logins(Broker(Path(home) / "single", properties={"delegation.token.secret.key": SECRET}))
-        broker.extra["yeoul.http.listener"] = f"127.0.0.1:{assign_ports()[1]}"
+        broker.extra["yeoul.http.listener"] = f"127.0.0.1:{reserve_port()}"
         trail = Trail(broker)
         with broker, Client(broker.login_port, "admin", "127.0.0.9") as admin:
             for action in CHECKS:

@@ -14,8 +14,9 @@ from pathlib import Path
 from confluent_kafka import Producer
 from kafka.record.default_records import DefaultRecordBatchBuilder
 
-from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, default_kind, free_ports, yeoul_binary
+from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, default_kind, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port, reserve_ports
 from tests.operations.security.guarded import JAAS, SECONDS_MAX, Client, acl, guarded_broker
 from tests.operations.security.secured import Authority
 
@@ -46,7 +47,7 @@ def fill(broker):
 
 
 def add_http(broker):
-    broker.http = min(set(free_ports(5)) - {broker.port, broker.controller_port, broker.login_port, broker.controller_login_port})
+    broker.http = reserve_port()
     broker.extra["yeoul.http.listener"] = f"127.0.0.1:{broker.http}"
     return broker
 
@@ -118,7 +119,7 @@ def a_certificate_is_a_login_and_totals_need_none(home):
 
 
 def the_image_opens_no_listener_that_the_user_replaced(home):
-    port, controller_port = free_ports(2)
+    port, controller_port = reserve_ports(2)
     image = dict(re.findall(r"(\w+_LISTENERS)=(\S+)", (REPOSITORY / "Dockerfile").read_text().replace("9092", str(port)).replace("9093", str(controller_port))))
     user = {"KAFKA_CFG_LISTENERS": f"USERS://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller_port}", "KAFKA_CFG_INTER_BROKER_LISTENER_NAME": "USERS",
             "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "USERS:SASL_PLAINTEXT,PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",

@@ -6,7 +6,7 @@ import socket
 from tests.harness import wire
 from tests.harness.broker import Broker
 from tests.harness.checks import Failure, check, wait_until
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_ports
 from tests.harness.schema import errors
 
 SECONDS_MAX = 60
@@ -25,9 +25,7 @@ JAAS = "org.apache.kafka.common.security.plain.PlainLoginModule required " + " "
 
 def add_logins(node, roles="broker,controller"):
     """Adds the authorizer to a node, and a listener with PLAIN for each role."""
-    node.login_port, node.controller_login_port = assign_ports()
-    while {node.login_port, node.controller_login_port} & {node.port, node.controller_port}:
-        node.login_port, node.controller_login_port = assign_ports()
+    node.login_port, node.controller_login_port = reserve_ports(2)
     ports = {"broker": {"PLAINTEXT": node.port, "USERS": node.login_port},
              "controller": {"CONTROLLER": node.controller_port, "OPERATORS": node.controller_login_port}}
     listeners = ",".join(f"{name}://127.0.0.1:{port}" for role in roles.split(",") for name, port in ports[role].items())

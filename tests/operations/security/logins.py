@@ -22,8 +22,9 @@ import confluent_kafka
 import kafka
 from kafka.net.sasl.oauth import AbstractTokenProvider
 
-from tests.harness.broker import Broker, default_kind, free_ports, java
+from tests.harness.broker import Broker, default_kind, java
 from tests.harness.checks import Failure, check, wait_until
+from tests.harness.ports import reserve_ports
 from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Closed, Connection, LoginFailed, framed, scram_messages, whole_request
 
@@ -105,7 +106,7 @@ class SaslBroker(Broker):
 
     def __init__(self, home, properties=None):
         super().__init__(home, properties=properties)
-        self.port, self.controller_port, self.out, self.brief, self.http = free_ports(5)
+        self.out, self.brief, self.http = reserve_ports(3)
         self.home.mkdir(exist_ok=True)
         self.key, self.jwks = SigningKey(self.home, "first"), self.home / "jwks.json"
         self.jwks.write_text(self.key.jwks)

@@ -10,9 +10,10 @@ import urllib.request
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from tests.harness.batch import batch, record
-from tests.harness.broker import Broker, default_kind, free_ports, java
+from tests.harness.broker import Broker, default_kind, java
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import Cluster
+from tests.harness.ports import reserve_port
 from tests.harness.wire import Closed, Connection, whole_request
 
 THROTTLING_QUOTA_EXCEEDED = 89
@@ -312,7 +313,7 @@ CHECKS = [
 
 def run(suite):
     with tempfile.TemporaryDirectory(prefix="yeoul-quotas-") as home:
-        http_port = free_ports(3)[-1]
+        http_port = reserve_port()
         with Broker(f"{home}/single", properties={**SHORT_WINDOWS, "yeoul.http.listener": f"127.0.0.1:{http_port}"}) as broker:
             for title, action in CHECKS:
                 suite.step(f"quotas: {title}", action, broker)

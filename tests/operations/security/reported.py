@@ -8,8 +8,9 @@ from unittest import mock
 
 import confluent_kafka
 
-from tests.harness.broker import Broker, default_kind, free_ports
+from tests.harness.broker import Broker, default_kind
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_ports
 from tests.harness.wire import Closed, Connection
 from tests.operations.security.guarded import AUTHORIZER, SECONDS_MAX, errors_in
 from tests.operations.security.logins import SaslBroker, accepts, deliver
@@ -24,7 +25,7 @@ class Container(Broker):
 
     def __init__(self, home):
         super().__init__(home)
-        self.port, self.controller_port, self.mutual, self.login = free_ports(4)
+        self.mutual, self.login = reserve_ports(2)
 
     def properties(self):
         plain, more = super().properties(), f",MUTUAL://127.0.0.1:{self.mutual},SASL_PLAINTEXT://127.0.0.1:{self.login}"

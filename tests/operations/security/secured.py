@@ -3,7 +3,8 @@
 import subprocess
 from pathlib import Path
 
-from tests.harness.broker import TEST_JVM, Broker, free_ports, yeoul_binary
+from tests.harness.broker import TEST_JVM, Broker, yeoul_binary
+from tests.harness.ports import reserve_ports
 from tests.operations.security.logins import SigningKey
 
 USER, PASSWORD = "ann", "ann's secret=1"
@@ -77,7 +78,7 @@ class SecuredBroker(Broker):
         self.keys = Path(home) / "jwks.json"
         self.keys.write_text(self.issuer.jwks)
         super().__init__(home, kind, properties, [*TEST_JVM, f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:{self.keys}"])
-        self.port, *ports = free_ports(len(self.PROTOCOLS) + 1)
+        ports = reserve_ports(len(self.PROTOCOLS))
         self.address = {name: f"127.0.0.1:{port}" for name, port in zip(self.PROTOCOLS, ports, strict=True)}
         self.controller_port = ports[-1]
         self.stores = {"node": self.authority.issue("node"), "elsewhere": self.authority.issue("elsewhere", "DNS:other.example")}

@@ -18,9 +18,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from kafka import KafkaProducer
 
 from tests.harness.batch import batch, record
-from tests.harness.broker import Broker, default_kind, frame, free_ports, yeoul_binary
+from tests.harness.broker import Broker, default_kind, frame, yeoul_binary
 from tests.harness.checks import Failure, check, wait_until
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.ports import reserve_ports
 from tests.harness.suite import NIGHTLY
 from tests.harness.wire import Closed, Connection
 
@@ -127,8 +128,8 @@ class TlsBroker(Broker):
     def __init__(self, home, listeners, properties=None):
         super().__init__(home, properties=properties)
         self.listeners = listeners
-        self.port, self.controller_port, self.http_port, *ports = free_ports(3 + len(listeners))
-        self.bootstrap, self.ports = f"127.0.0.1:{self.port}", dict(zip(listeners, ports, strict=True))
+        self.http_port, *ports = reserve_ports(1 + len(listeners))
+        self.ports = dict(zip(listeners, ports, strict=True))
 
     def properties(self):
         served = ",".join([f"PLAINTEXT://{self.bootstrap}", *(f"{name}://localhost:{port}" for name, port in self.ports.items())])
@@ -443,12 +444,6 @@ def key_store_as_trust_store(home, files):
     check(served == {("P12", "chained"), ("JKS", "chained")}, f"the broker serves {served}")
 
 
-def free_range(count):
-    """The first of `count` consecutive free ports."""
-    ports = free_ports(4 * count)
-    return next(first for first, last in zip(ports, ports[count - 1:], strict=False) if last - first == count - 1)
-
-
 def authority_names(home):
     def subject(name):
         subprocess.run([yeoul_binary(), "security", "init", home / name], check=True, capture_output=True)
@@ -460,7 +455,7 @@ def authority_names(home):
 def initialized(home, tools, brokers, witnesses=0):
     """Runs the commands that `yeoul security init` prints, and then other clients with its files."""
     nodes = brokers + witnesses
-    home, port = home / f"init {brokers}", free_range(10 * nodes)
+    home, port = home / f"init {brokers}", reserve_ports(10 * nodes)[0]
     words = [yeoul_binary(), "security", "init", home, "--port", port, *(["--nodes", ",".join(["127.0.0.1"] * brokers)] if brokers > 1 else [])]
     words += ["--witness", "127.0.0.1"] * witnesses
     code, said = call(*words)

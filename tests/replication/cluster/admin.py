@@ -12,8 +12,9 @@ import kafka.admin
 
 from tests.harness.broker import default_kind
 from tests.harness.checks import check
-from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, METADATA_LOG, assign_ports, error_of
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, METADATA_LOG, error_of
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.ports import reserve_port
 from tests.replication.cluster import envelopes
 from tests.replication.cluster.topics import NO_LEADER, PREFERRED, TIMEOUT_MS, Topic, expect, retried
 
@@ -28,7 +29,7 @@ def configure(node):
     if BROKER in node.roles:
         node.extra["log.dirs"] = f"{node.data},{node.home / 'other'}"
     if node.kind == "yeoul":
-        node.extra["yeoul.http.listener"] = f"{node.host}:{assign_ports()[0]}"
+        node.extra["yeoul.http.listener"] = f"{node.host}:{reserve_port()}"
 
 
 def create(node, name, role=BROKER, replicas=1):

@@ -5,7 +5,8 @@ import time
 
 from tests.harness.batch import batch, record
 from tests.harness.checks import check
-from tests.harness.clusters import assign_ports, error_of
+from tests.harness.clusters import error_of
+from tests.harness.ports import reserve_port
 from tests.harness.replica_logs import records_in
 from tests.replication.cluster.admin import TOPIC, alter, check_equal, move
 from tests.replication.cluster.failover import COORDINATOR_MOVES, Member
@@ -203,7 +204,7 @@ def new_address(cluster):
     topic = Topic(cluster, "readdressed", [1, 2, 3])
     topic.write("a")
     cluster[1].stop()
-    cluster[1].port = assign_ports()[0]
+    cluster[1].port = reserve_port()
     cluster[1].listen_on(cluster[1].host)
     topic.restore_preferred_leader()
     topic.write("b")

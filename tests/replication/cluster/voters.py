@@ -9,8 +9,9 @@ from confluent_kafka import Producer
 
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check
-from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, SECONDS_MAX, assign_ports
+from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, SECONDS_MAX
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.ports import reserve_ports
 from tests.replication.cluster.topics import Topic, expect, retried
 
 # The leader deletes old records of the metadata log, so new nodes need a snapshot.
@@ -240,7 +241,7 @@ def separate_controller(cluster):
     """--replace gives a controller of a dynamic quorum another address"""
     node = cluster.active_controller()
     with producing(Topic(cluster, "separate", [2, 1])):
-        node.port, node.controller_port = assign_ports()
+        node.port, node.controller_port = reserve_ports(2)
         replace(node)
         cluster.active_controller().kill()
         cluster.create_topic("separate-afterwards")

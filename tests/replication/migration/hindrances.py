@@ -13,8 +13,9 @@ from pathlib import Path
 
 from tests.harness.broker import START_SECONDS_MAX, Broker, java, yeoul_binary
 from tests.harness.checks import check, wait_until
-from tests.harness.clusters import BROKER, CONTROLLER, Cluster, assign_ports
+from tests.harness.clusters import BROKER, CONTROLLER, Cluster
 from tests.harness.mounts import small_tmpfs
+from tests.harness.ports import reserve_port
 from tests.replication.migration.verdicts import SECONDS_MAX, Verdict, call, yeoul
 
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -53,8 +54,7 @@ class PluginNode(Broker):
 
     def __init__(self, home):
         super().__init__(home, "yeoul", dict(ACCEPTED))
-        (self.port, self.controller_port), (self.login_port, _) = assign_ports(), assign_ports()
-        self.bootstrap = f"127.0.0.1:{self.port}"
+        self.login_port = reserve_port()
 
     def properties(self):
         settings, login = super().properties(), f",LOGIN://127.0.0.1:{self.login_port}"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.harness.broker import START_SECONDS_MAX, Broker
 from tests.harness.checks import check, wait_until
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_port
 from tests.harness.suite import NIGHTLY
 from tests.replication.migration.verdicts import SECONDS_MAX, Verdict, call, yeoul
 
@@ -33,7 +33,7 @@ class Installation(Broker):
 
     def __init__(self, home, name):
         super().__init__(home, "apache-kafka" if NIGHTLY else "yeoul")
-        (self.port, self.controller_port), (internal_port, _) = assign_ports(), assign_ports()
+        internal_port = reserve_port()
         self.bootstrap, self.file, self.is_secured = f"localhost:{self.port}", self.home / "server.properties", name != "plain"
         self.home.mkdir()
         values = {"HOME": self.home, "CLIENT": self.port, "CONTROLLER": self.controller_port, "INTERNAL": internal_port}

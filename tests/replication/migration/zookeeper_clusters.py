@@ -7,8 +7,9 @@ from confluent_kafka import Producer
 
 from tests.harness.broker import CLUSTER_ID, Runner, java
 from tests.harness.checks import check
-from tests.harness.clusters import BROKER, CONTROLLER, SECONDS_MAX, Node, assign_ports
+from tests.harness.clusters import BROKER, CONTROLLER, SECONDS_MAX, Node
 from tests.harness.isolation import read_committed
+from tests.harness.ports import reserve_port
 from tests.harness.replica_logs import batches_in
 from tests.replication.cluster.failover import COORDINATOR_MOVES, coordinator_of
 from tests.replication.cluster.topics import expect, retried
@@ -37,7 +38,7 @@ class ZooKeeper(Runner):
     """A server that already has the id of the cluster."""
 
     def __init__(self, home):
-        port, _ = assign_ports()
+        port = reserve_port()
         self.address, settings = f"127.0.0.1:{port}", Path(home) / "zookeeper.properties"
         settings.write_text(f"dataDir={home}/zookeeper\nclientPortAddress=127.0.0.1\nclientPort={port}\nadmin.enableServer=false\n")
         with open(f"{home}/zookeeper.log", "wb") as log:

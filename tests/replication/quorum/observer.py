@@ -1,7 +1,8 @@
 """Yeoul follows Apache Kafka as an observer, as a broker does."""
 
-from tests.harness.broker import free_ports, lists_a_broker
+from tests.harness.broker import lists_a_broker
 from tests.harness.checks import check
+from tests.harness.ports import reserve_ports
 from tests.replication.quorum.nodes import Kafka, Yeoul, check_logs, check_metadata, until
 
 CHANGES = [
@@ -20,7 +21,7 @@ class Observer:
 
     def __init__(self, home, tools):
         self.tools, self.names = tools, []
-        self.port, port = free_ports(2)
+        self.port, port = reserve_ports(2)
         quorum = {"controller.quorum.bootstrap.servers": f"127.0.0.1:{port}"}
         self.kafka = Kafka(home, 1, port, quorum | {
             "process.roles": "broker,controller",

@@ -6,8 +6,9 @@ import re
 import signal
 import time
 
-from tests.harness.broker import CLUSTER_ID, free_ports
+from tests.harness.broker import CLUSTER_ID
 from tests.harness.checks import check
+from tests.harness.ports import reserve_ports
 from tests.replication.quorum.nodes import Kafka, Yeoul, check_logs, check_metadata, run_tool, until
 
 # A leader holds a fetch for 500 ms.
@@ -21,7 +22,7 @@ class Voters:
 
     def __init__(self, home, tools, kraft_version):
         self.tools, self.kraft_version, self.names, self.paused = tools, kraft_version, [], None
-        ports = dict(enumerate(free_ports(3), 1))
+        ports = dict(enumerate(reserve_ports(3), 1))
         voters = [f"{node_id}@127.0.0.1:{port}" for node_id, port in ports.items()]
         properties = {"controller.quorum.voters": ",".join(voters)}
         if kraft_version:

@@ -13,9 +13,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.harness.broker import START_SECONDS_MAX, Broker, default_kind, free_ports, yeoul_binary
+from tests.harness.broker import START_SECONDS_MAX, Broker, default_kind, yeoul_binary
 from tests.harness.checks import check
 from tests.harness.kafka_tools import KafkaTools
+from tests.harness.ports import reserve_ports
 from tests.harness.suite import Suite
 from tests.storage.files import metadata, share_group
 from tests.storage.files.dump import Dumper, check_names, kept
@@ -170,7 +171,7 @@ def kafka_first(suite, dumper):
 
 def check_locked(broker):
     """Yeoul neither recovers nor opens the directory of a running Apache Kafka, which keeps running."""
-    controller, client = free_ports(2)
+    controller, client = reserve_ports(2)
     listeners = f"listeners=PLAINTEXT://127.0.0.1:{client},CONTROLLER://127.0.0.1:{controller}"
     properties = broker.home / "server.properties"
     for words in (["storage", "recover", "-c", properties], ["server", properties, "--override", listeners]):

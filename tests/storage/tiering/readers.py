@@ -10,7 +10,7 @@ from tests.data.lake.lakes import Lake
 from tests.data.sql.shell import DUCKDB
 from tests.harness.batch import WRITTEN_MS
 from tests.harness.checks import check, same
-from tests.harness.clusters import SECONDS_MAX, assign_ports
+from tests.harness.clusters import SECONDS_MAX
 from tests.harness.erasures import CODECS
 from tests.harness.isolation import read_committed
 from tests.harness.kafka_tools import KafkaTools
@@ -90,7 +90,7 @@ def queries(cluster):
     query = "select count(*) || '/' || sum(n) || '/' || min(_offset) as totals from "
     output = cluster.yeoul("sql", query + topic.name, env=os.environ | {"PATH": str(DUCKDB.parent)}).stdout
     check("200/19900/0" in output, f"yeoul sql printed {output}")
-    with Lake(cluster[1], port=assign_ports()[0]) as lake:
+    with Lake(cluster[1]) as lake:
         lake.complete(topic.name)
         same(lake.duckdb().sql(f"{query} lake.topics.queried").fetchone(), ("200/19900/0",))
 

@@ -4,8 +4,9 @@ import socket
 import struct
 
 from tests.harness.batch import batch, produce_body, record
-from tests.harness.broker import Broker, ask, frame, free_ports, lists_a_broker, receive
+from tests.harness.broker import Broker, ask, frame, lists_a_broker, receive
 from tests.harness.checks import check, wait_until
+from tests.harness.ports import reserve_port
 
 PRODUCE, METADATA = 0, 3
 EACH = 1_000
@@ -213,7 +214,7 @@ class Bounded(Broker):
 
     def __init__(self, home):
         super().__init__(home)
-        (self.inner_port,) = free_ports(3)[2:]
+        self.inner_port = reserve_port()
         self.extra = {
             "listeners": f"PLAINTEXT://127.0.0.1:{self.port},INNER://127.0.0.1:{self.inner_port},"
                          f"CONTROLLER://127.0.0.1:{self.controller_port}",

@@ -10,7 +10,7 @@ from pathlib import Path
 from tests.harness.batch import batch, produce_body, record
 from tests.harness.broker import Broker, ask, frame
 from tests.harness.checks import check
-from tests.harness.clusters import assign_ports
+from tests.harness.ports import reserve_port
 from tests.operations.security.guarded import PREFIXED, Client, acl, add_logins
 from tests.operations.security.secured import jaas
 from tests.stress.hostile.connections import BACKLOG
@@ -52,7 +52,7 @@ class Shared(Small):
             **{f"{log}.num.partitions": 1 for log in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")},
             **(properties or {})})
         add_logins(self)
-        self.owners, self.http_port = owners, assign_ports()[0]
+        self.owners, self.http_port = owners, reserve_port()
         self.extra["yeoul.http.listener"] = f"127.0.0.1:{self.http_port}"
 
     def __enter__(self):
