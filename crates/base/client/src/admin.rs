@@ -48,7 +48,7 @@ pub use delegation_tokens::DelegationToken;
 pub use elections::ElectionType;
 pub use features::{DescribedFeature, DescribedFeatures, UpgradeType};
 pub use log_dirs::{Replica, ReplicaLogDirs};
-pub use quorum::DescribedQuorum;
+pub use quorum::{DescribedQuorum, describe_quorum_request};
 pub use quotas::{DescribedQuotas, QuotaEntity, QuotaEntityType, QuotaMatch};
 pub use reassignments::PartitionReassignment;
 pub use share_groups::SharePartitionOffset;

@@ -21,19 +21,19 @@ pub struct DescribedQuorum {
     pub nodes: Vec<Node>,
 }
 
+/// Asks for the only partition of the metadata log. A controller that does not lead answers `NOT_LEADER_OR_FOLLOWER` (KIP-595).
+pub fn describe_quorum_request() -> DescribeQuorumRequest {
+    let partitions = vec![RequestPartition { partition_index: 0 }];
+    DescribeQuorumRequest { topics: vec![TopicData { topic_name: METADATA_TOPIC.to_owned(), partitions }] }
+}
+
 impl Cluster {
     /// Returns the state of the metadata quorum.
     ///
     /// # Errors
     /// If the quorum has no leader within the time for retries.
     pub async fn describe_quorum(&mut self) -> Result<DescribedQuorum, ClientError> {
-        let request = DescribeQuorumRequest {
-            topics: vec![TopicData {
-                topic_name: METADATA_TOPIC.to_owned(),
-                partitions: vec![RequestPartition { partition_index: 0 }],
-            }],
-        };
-        let response = self.call_controller(&request).await?;
+        let response = self.call_controller(&describe_quorum_request()).await?;
         check(response.error_code, response.error_message.as_deref())?;
         let state = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
         let state = state.ok_or_else(|| ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;

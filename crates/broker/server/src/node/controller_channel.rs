@@ -6,16 +6,14 @@
 use std::future::pending;
 use std::time::Duration;
 
-use client::{ClientError, REPORT_CLIENT_ID};
+use client::{ClientError, REPORT_CLIENT_ID, describe_quorum_request};
 use controller::{Context, Decision};
-use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use protocol::messages::{CommitTierRequest, CommitTierResponse, ConfirmErasureRequest, DescribeQuorumRequest};
+use protocol::messages::{CommitTierRequest, CommitTierResponse, ConfirmErasureRequest};
 use protocol::{ApiKey, ErrorCode, Request, Struct};
 use quorum::{Leadership, QuorumError, VoterStatus};
 use tokio::time::timeout;
 
 use super::connection_pool::{ConnectionPool, Destination};
-use super::internal_topics::METADATA;
 use super::outgoing::Route;
 use super::{ChangeError, Node};
 
@@ -229,11 +227,6 @@ impl Exchange<'_> {
         self.is_sent = true;
         lease.call(request, FORWARDED_TIMEOUT).await
     }
-}
-
-pub(crate) fn describe_quorum_request() -> DescribeQuorumRequest {
-    let topic = TopicData { topic_name: METADATA.to_owned(), partitions: vec![PartitionData::default()] };
-    DescribeQuorumRequest { topics: vec![topic] }
 }
 
 /// Whether the response reports a change, or a topic that another client may have created a moment ago.

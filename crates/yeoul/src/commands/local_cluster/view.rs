@@ -3,10 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use client::{ClientOptions, Connection, TopicPartition};
+use client::{ClientOptions, Connection, TopicPartition, describe_quorum_request};
 use protocol::Request;
-use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use protocol::messages::{DescribeLogDirsRequest, DescribeQuorumRequest, MetadataRequest, MetadataResponse};
+use protocol::messages::{DescribeLogDirsRequest, MetadataRequest, MetadataResponse};
 use tokio::time::timeout;
 
 use super::node::{NodeStatus, State, brokers, has_majority};
@@ -112,8 +111,7 @@ impl Observer {
 
     /// Asks the controllers, because brokers name a random broker as the controller. After a pause, a replaced one has an old epoch.
     async fn active_controller(&mut self) -> Option<i32> {
-        let log = TopicData { topic_name: "__cluster_metadata".to_owned(), partitions: vec![PartitionData::default()] };
-        let request = DescribeQuorumRequest { topics: vec![log] };
+        let request = describe_quorum_request();
         for source in self.sources.clone() {
             if let Some(address) = &source.controller_address
                 && let Some(response) = self.call(address, &request).await

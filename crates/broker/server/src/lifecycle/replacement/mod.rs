@@ -14,7 +14,7 @@ mod rules;
 
 use std::time::Duration;
 
-use client::{ClientOptions, Connection};
+use client::{ClientOptions, Connection, describe_quorum_request};
 use config::BrokerConfig;
 use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
 use protocol::messages::describe_quorum_response::PartitionData;
@@ -25,7 +25,6 @@ pub(crate) use completion::{complete, join_voters};
 pub(crate) use preparation::Preparation;
 use rules::{Obstacle, Survey};
 
-use crate::node::controller_channel::describe_quorum_request;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before another attempt.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::describe_quorum_request;
 use diagnostics::{Contact, Controller, Quorum};
 use futures::future::{join, join_all};
 use protocol::ErrorCode;
@@ -9,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::membership::voters;
 use crate::node::Node;
-use crate::node::controller_channel::{describe_quorum_request, has_error};
+use crate::node::controller_channel::has_error;
 
 /// The time for a probe. It follows a request that has already waited for a second.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
