@@ -5,8 +5,10 @@ The broker may close the connection instead. So each array grows until that happ
 
 import functools
 import itertools
+import os
 import re
 import struct
+import subprocess
 import tempfile
 from dataclasses import dataclass
 from pathlib import Path
@@ -29,7 +31,7 @@ TIMES = 10
 # Larger requests would only repeat the ratio.
 REQUEST_BYTES_MAX = MIB
 COUNT_MIN, STEP = 4, 2 if NIGHTLY else 6
-# Each change tests only one of this many arrays.
+# Each commit tests only one of this many arrays.
 STRIDE = 1 if NIGHTLY else 5
 # Freed memory must return to the system, or it would hide the growth for the next request.
 ALLOCATOR = ["MALLOC_MMAP_THRESHOLD_=131072", "MALLOC_TRIM_THRESHOLD_=131072"]
@@ -262,12 +264,20 @@ def served(broker, user):
     return [array for key, api in names.items() for array in arrays(api, [v for v in request(api).versions if v in ranges.get(key, request(api).versions)])]
 
 
-def bounded(home, kind, user):
+def first_array():
+    """`FIRST_ARRAY`, or else the hash of the commit, selects the arrays. So a few commits together test all of them."""
+    if "FIRST_ARRAY" in os.environ:
+        return int(os.environ["FIRST_ARRAY"]) % STRIDE
+    commit = subprocess.run(["git", "rev-parse", "--quiet", "--verify", "HEAD"], capture_output=True, text=True).stdout
+    return int(commit or "0", 16) % STRIDE
+
+
+def bounded(home, kind, user, first):
     broker = Shared(home, MEMORY_MB, [TOPIC])
     broker.environment = ALLOCATOR
     with broker:
         fill(broker)
-        sent = served(broker, user)[::STRIDE]
+        sent = served(broker, user)[first::STRIDE]
         found = [text for array in sent if (text := excess(broker, user, kind(array, broker.topic_ids[TOPIC])))]
         check(not found, f"{len(found)} of {len(sent)} arrays need too much memory:\n" + "\n".join(found))
         with broker.client("admin") as admin:
@@ -276,7 +286,10 @@ def bounded(home, kind, user):
 
 
 def run(suite):
+    first = first_array()
+    if not NIGHTLY:
+        print(f"-- to repeat this selection of arrays: FIRST_ARRAY={first} tests/run hostile --only=shapes", flush=True)
     passes = itertools.product((Shape, Repeated, Distinct, BelowLongTexts), ("nobody", "admin"))
     for kind, user in passes if suite.nightly("the memory for all arrays, in all shapes") else [(Repeated, "admin")]:
         with tempfile.TemporaryDirectory(prefix="yeoul-shapes-") as home:
-            suite.step(f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user)
+            suite.step(f"the memory for each array is bounded: {kind.title}, as {user}", bounded, home, kind, user, first)
