@@ -22,6 +22,7 @@ from tests.harness.wire import Closed, Connection
 SEED = int(os.environ.get("FUZZ_SEED", "1"))
 THREADS = 4
 EARLIEST = -2
+BROKER_LOGGER = 8
 KEPT = "kept-for-ever"
 GROWTH_BYTES_MAX = 300_000_000
 # Supported, but not advertised.
@@ -131,8 +132,18 @@ def make_topics(port):
     connection.close()
 
 
+def restore_log_level(port):
+    """An earlier case has left the level ERROR, which would hide why the broker closes a connection."""
+    connection = Connection(port)
+    logger = {"resource_type": BROKER_LOGGER, "resource_name": "1", "configs": [{"name": "root", "value": "INFO"}]}
+    (answer,) = connection.ask("IncrementalAlterConfigs", 1, {"resources": [logger]})["responses"]
+    check(answer["error_code"] == 0, f"the log level did not change: {answer}")
+    connection.close()
+
+
 def run(broker, advertised, seconds):
     """Sends requests for some time, kills the broker, and compares its content afterwards."""
+    restore_log_level(broker.port)
     make_topics(broker.port)
     before = resident(broker.pid())
     deadline = time.monotonic() + seconds
