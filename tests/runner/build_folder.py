@@ -1,0 +1,121 @@
+"""A fixed folder for the sources and their build, so that a new clone compiles only the crates whose contents differ.
+
+    python3 -m tests.runner.build_folder NAME COMMAND ...    runs the command in a copy of the working tree
+
+Cargo compares the times of files, not their contents. docs/decisions/checks.md lists how an old build could pass, and what prevents it.
+"""
+
+import contextlib
+import fcntl
+import io
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+import time
+from collections import namedtuple
+from pathlib import Path
+
+CACHE = Path(os.environ.get("YEOUL_CACHE") or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "yeoul")).absolute()
+BUILD_SCRIPT = re.compile(r"(^|/)build(\.rs$|/)")
+
+File = namedtuple("File", "content is_executable")
+
+
+def git(*words):
+    """The output of a command in the current directory, as bytes."""
+    return subprocess.run(["git", *words], check=True, stdout=subprocess.PIPE).stdout
+
+
+def read(path):
+    return File(path.read_bytes(), bool(path.stat().st_mode & 0o100))
+
+
+def working_tree():
+    """{path: File} of all files that Git does not ignore, and a file `.git` that lets a copy read the history."""
+    names = git("ls-files", "-z", "--cached", "--others", "--exclude-standard").decode().split("\0")
+    files = {name: read(Path(name)) for name in names if os.path.isfile(name)}
+    files[".git"] = File(b"gitdir: " + git("rev-parse", "--absolute-git-dir"), False)
+    return files
+
+
+def committed_tree(commit):
+    """{path: File} of a commit."""
+    with tarfile.open(fileobj=io.BytesIO(git("archive", commit))) as archive:
+        return {entry.name: File(archive.extractfile(entry).read(), bool(entry.mode & 0o100)) for entry in archive if entry.isfile()}
+
+
+class BuildFolder:
+    """`source` has the files, and `target` has Cargo's output. No other sources may be built into `target`."""
+
+    def __init__(self, name):
+        self.path = CACHE / name
+        self.source = self.path / "source"
+        self.target = self.path / "target"
+
+    @contextlib.contextmanager
+    def holding(self, files):
+        """Locks the folder, and makes `source` equal to these files."""
+        self.source.mkdir(parents=True, exist_ok=True)
+        with open(self.path / "lock", "w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                print(f"Another run uses {self.path}. This run waits for its end.", file=sys.stderr, flush=True)
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            self.update(files)
+            yield self
+
+    def run(self, command, **options):
+        """Like `subprocess.run`, in `source`."""
+        return subprocess.run(command, cwd=self.source, env={**os.environ, "CARGO_TARGET_DIR": str(self.target)}, **options)
+
+    def update(self, files):
+        self.remove_other_files(self.source, files)
+        missing = [name for name in files if not (self.source / name).exists()]
+        self.remove_unproven_output(missing)
+        for name in missing:
+            path = self.source / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_bytes(files[name].content)
+            path.chmod(0o755 if files[name].is_executable else 0o644)
+
+    def remove_other_files(self, folder, files):
+        """Keeps only the files that are equal to one of `files`, so that these keep their times."""
+        for path in list(folder.iterdir()):
+            wanted = files.get(str(path.relative_to(self.source)))
+            if path.is_symlink():
+                path.unlink()
+            elif path.is_dir():
+                self.remove_other_files(path, files)
+                if not any(path.iterdir()):
+                    path.rmdir()
+            elif not wanted or read(path) != wanted:
+                path.unlink()
+
+    def remove_unproven_output(self, changed):
+        """Removes what Cargo would keep although the sources may no longer produce it."""
+        # After the clock was set back, a changed file would look older than its build.
+        if any(path.lstat().st_mtime > time.time() for path in self.target.glob("**/.fingerprint/*/*")):
+            shutil.rmtree(self.target)
+        if any(BUILD_SCRIPT.search(name) for name in changed):
+            for generated in list(self.target.glob("**/build/yeoul*")):
+                shutil.rmtree(generated)
+        # Cargo links the programs that still exist again, from their files with a hash in the name.
+        for program in [*self.target.glob("debug/*"), *self.target.glob("debug/examples/*")]:
+            if program.is_file() and os.access(program, os.X_OK) and not re.search(r"-[0-9a-f]{16}$", program.name):
+                program.unlink()
+
+
+def main(name, *command):
+    with BuildFolder(name).holding(working_tree()) as folder:
+        return folder.run(command).returncode
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main(*sys.argv[1:]))
+    except KeyboardInterrupt:
+        sys.exit(130)
