@@ -12,6 +12,9 @@ env:
   TAG: ${{ github.ref_name }}
 
 jobs:
+  checks:
+    uses: ./.github/workflows/checks.yml
+
   build:
     strategy:
       matrix:
@@ -44,7 +47,7 @@ jobs:
           path: target/package
 
   publish:
-    needs: build
+    needs: [checks, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

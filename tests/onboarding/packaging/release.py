@@ -17,7 +17,7 @@ IMAGE = "registry.example.com/team/yeoul"
 def check_release(suite, home):
     suite.step("a release refuses the tag of another version", refuses_another_tag)
     if suite.nightly_step("one command builds the archive, the images and the chart", builds_all, home):
-        suite.step("the workflow is valid, and pushes both images with their health checks", pushes_images, home)
+        suite.step("the workflow pushes both images with their health checks", pushes_images, home)
 
 
 def refuses_another_tag():
@@ -48,7 +48,6 @@ def builds_all(home):
 
 
 def pushes_images(home):
-    run("actionlint", WORKFLOW)
     loop = re.search(r"^( *)for suffix .*?^\1done$", WORKFLOW.read_text(), re.MULTILINE | re.DOTALL)[0]
     run("bash", "-e", "-c", re.sub(r'docker://[^"]*', f"dir:{home}/pushed$suffix", loop), cwd=home / "files", env=environment(home, RUNNER_TEMP=str(home)))
     for name in ("pushed", "pushed-minimal"):

@@ -1,0 +1,66 @@
+"""The shared build of .ci/run, with the real Cargo."""
+
+import os
+import shutil
+import time
+
+from tests.harness.checks import check, same
+from tests.runner.scripts.clones import run_in_clones
+
+GENERATOR = 'fn main() { std::fs::write(std::env::var("OUT_DIR").unwrap() + "/generated.rs", "").unwrap() }'
+
+
+def in_copy(clone, command, code=0):
+    return clone.run("python3", "-m", "tests.runner.build_folder", "ci", "sh", "-c", command, code=code)
+
+
+def reuse(clone):
+    """another clone compiles nothing, unless a file differs, also with the same size and time"""
+    clone.write("src/main.rs", 'fn main() { print!("old") }')
+    check("Compiling" in in_copy(clone, "cargo run"), "the first run compiles nothing")
+    clone.path = shutil.copytree(clone.path, clone.path.with_name("other"), copy_function=shutil.copy)
+    check("Compiling" not in in_copy(clone, "cargo run"), "the other clone compiles again")
+    clone.write("src/main.rs", 'fn main() { print!("new") }')
+    same(in_copy(clone, "cargo run -q"), "new")
+
+
+def leftovers(clone):
+    """deleted modules and programs, ignored files, and the changes of an earlier run are gone"""
+    clone.write("src/lib.rs", "mod deleted;")
+    clone.write("src/deleted.rs", "")
+    clone.write("src/bin/old.rs", "fn main() {}")
+    clone.write("run/ignored", "")
+    clone.commit()
+    in_copy(clone, "cargo build && $CARGO_TARGET_DIR/debug/old && touch left && echo >src/lib.rs")
+    clone.run("rm", "src/deleted.rs", "src/bin/old.rs")
+    in_copy(clone, "test ! -e left -a ! -e run -a ! -e $CARGO_TARGET_DIR/debug/old")
+    check("file not found for module" in in_copy(clone, "cargo build", 101), "the build fails for another reason")
+
+
+def generated_code(clone):
+    """code that a build script no longer generates is gone"""
+    clone.write("src/lib.rs", 'include!(concat!(env!("OUT_DIR"), "/generated.rs"));')
+    clone.write("build.rs", GENERATOR)
+    in_copy(clone, "cargo build")
+    clone.write("build.rs", "fn main() {}")
+    in_copy(clone, "cargo build", 101)
+
+
+def earlier_clock(clone):
+    """a change is compiled after the clock was set back"""
+    in_copy(clone, "cargo build")
+    tomorrow = time.time() + 86_400
+    for path in clone.cache.rglob("*"):
+        os.utime(path, (tomorrow, tomorrow))
+    clone.write("src/lib.rs", "invalid")
+    in_copy(clone, "cargo build", 101)
+
+
+def lock(clone):
+    """a run locks the folder until its end"""
+    in_copy(clone, "flock --nonblock ../lock true", 1)
+    clone.run("flock", "--nonblock", clone.cache / "ci/lock", "true")
+
+
+def run(suite):
+    run_in_clones(suite, reuse, leftovers, generated_code, earlier_clock, lock)
