@@ -1,6 +1,6 @@
 //! A broker returns from a snapshot of its disk.
 //!
-//! The fault stays within the limits in `docs/known-issues.md`: the broker is no controller, and the other replicas know their high
+//! The fault is limited to the cases that the replicas can detect: the broker is no controller, and the other replicas know their high
 //! watermarks. The clients pause meanwhile, because an outdated leader gives outdated answers until an eligible follower returns.
 
 use std::path::{Path, PathBuf};
