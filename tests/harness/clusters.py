@@ -14,12 +14,13 @@ import contextlib
 import os
 import shutil
 import signal
+import subprocess
 import tempfile
 from collections import namedtuple
 from pathlib import Path
 
 from tests.harness import wire
-from tests.harness.broker import START_SECONDS_MAX, TEST_JVM, Broker, default_kind
+from tests.harness.broker import START_SECONDS_MAX, STOP_SECONDS_MAX, TEST_JVM, Broker, default_kind
 from tests.harness.checks import Failure, check, wait_until
 from tests.harness.schema import errors
 
@@ -227,7 +228,18 @@ class Cluster:
         if len(kafka_nodes) == 1:
             kafka_nodes[0].stop()
         for node in self.signal_all(signal.SIGTERM):
-            node.check_clean_exit()
+            if node.is_apache_kafka() and self.outlives_quorum(node):
+                print(f"-- node {node.id} ({node.kind}) is killed, because its controlled shutdown waits for stopped controllers", flush=True)
+                node.kill()
+            else:
+                node.check_clean_exit()
+
+    def outlives_quorum(self, node):
+        """Waits for a stopping node. Whether it still runs, although most controllers have exited."""
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            node.process.wait(STOP_SECONDS_MAX)
+        running = [other for other in self.controllers if other.process and other.process.poll() is None]
+        return node in running and 2 * len(running) <= len(self.controllers)
 
     def kill(self):
         """Kills all nodes at the same moment."""
