@@ -36,6 +36,5 @@ jobs:
           path: |
             /var/cache/yeoul/ci
             /usr/local/cargo/registry
-          key: ${{ matrix.job }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-${{ github.event.pull_request.base.sha || github.sha }}
-          restore-keys: ${{ matrix.job }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-
+          key: ${{ matrix.job }}-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
       - run: .ci/run ${{ matrix.job }}

@@ -54,7 +54,8 @@ jobs:
           fetch-depth: 0 # the part `rolling` builds an old commit
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - run: tests/nightly ${{ matrix.part }}
+      - run: SEED=$(date +%Y%m%d) tests/nightly ${{ matrix.part }}
+      # The workflow cannot write to the repository. A maintainer commits the lines of a failure, so that it stays listed.
       - name: Show the new lines of the records
         if: always()
         run: git diff --unified=0 -- 'tests/*.tsv' | sed 's/^/    /' >>"$GITHUB_STEP_SUMMARY"

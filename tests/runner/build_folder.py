@@ -11,6 +11,7 @@ import io
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tarfile
@@ -57,7 +58,7 @@ class BuildFolder:
 
     @contextlib.contextmanager
     def holding(self, files):
-        """Locks the folder, and makes `source` equal to these files."""
+        """Locks the folder, and makes `source` equal to these files. Yields the locked file."""
         self.source.mkdir(parents=True, exist_ok=True)
         with open(self.path / "lock", "w") as lock:
             try:
@@ -66,11 +67,10 @@ class BuildFolder:
                 print(f"Another run uses {self.path}. This run waits for its end.", file=sys.stderr, flush=True)
                 fcntl.flock(lock, fcntl.LOCK_EX)
             self.update(files)
-            yield self
+            yield lock
 
-    def run(self, command, **options):
-        """Like `subprocess.run`, in `source`."""
-        return subprocess.run(command, cwd=self.source, env={**os.environ, "CARGO_TARGET_DIR": str(self.target)}, **options)
+    def environment(self):
+        return {**os.environ, "CARGO_TARGET_DIR": str(self.target)}
 
     def update(self, files):
         self.remove_other_files(self.source, files)
@@ -110,12 +110,18 @@ class BuildFolder:
 
 
 def main(name, *command):
-    with BuildFolder(name).holding(working_tree()) as folder:
-        return folder.run(command).returncode
+    folder = BuildFolder(name)
+    with folder.holding(working_tree()) as lock:
+        # The command replaces this process and inherits the lock, so no signal unlocks the folder while the command runs.
+        os.set_inheritable(lock.fileno(), True)
+        for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
+            signal.signal(ignored_by_python, signal.SIG_DFL)
+        os.chdir(folder.source)
+        os.execvpe(command[0], command, folder.environment())
 
 
 if __name__ == "__main__":
     try:
-        sys.exit(main(*sys.argv[1:]))
+        main(*sys.argv[1:])
     except KeyboardInterrupt:
         sys.exit(130)

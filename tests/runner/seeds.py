@@ -71,29 +71,30 @@ class Simulator(namedtuple("Simulator", "commit variables")):
             old.unlink()
         os.rename(shutil.copy(built, FOLDER.path / "copy"), self.program)
 
-    def run(self, seed, log_level, **options):
-        """Each seed has its own process, so a crash ends no other seed."""
+    def run(self, seed, log_level):
+        """Returns the output and the symptom. Each seed has its own process, so a crash ends no other seed."""
         environment = {name: value for name, value in os.environ.items() if name not in VARIABLES}
         environment |= {name: "1" for name in VARIABLES if name in self.variables.split(",")}
         environment |= {"SEED": str(seed), "RUST_LOG": log_level}
         command = [self.program, "--exact", "cluster::tests::one_cluster", "--nocapture"]
-        return subprocess.run(command, env=environment, stderr=subprocess.STDOUT, **options)
+        try:
+            # In the same process group, Ctrl-C would look like a failure.
+            done = subprocess.run(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, process_group=0, timeout=SEED_SECONDS_MAX)
+        except subprocess.TimeoutExpired as late:
+            return (late.stdout or b"").decode(errors="replace"), f"no result after {SEED_SECONDS_MAX} s"
+        output = done.stdout.decode(errors="replace")
+        return output, symptom_of(done.returncode, output)
 
     def symptom(self, seed):
         """How the seed fails, or None if it passes."""
-        try:
-            # In the same process group, Ctrl-C would look like a failure.
-            done = self.run(seed, "off", stdout=subprocess.PIPE, process_group=0, timeout=SEED_SECONDS_MAX)
-        except subprocess.TimeoutExpired:
-            return f"no result after {SEED_SECONDS_MAX} s"
-        return symptom_of(done.returncode, done.stdout.decode(errors="replace"))
+        return self.run(seed, "off")[1]
 
 
 def compile_simulation():
     """Returns the path of the test program."""
     settings = [f"--config=profile.seeds.{setting}" for setting in PROFILE]
     command = ["cargo", "build", *settings, "--profile=seeds", "--locked", "--package=yeoul-server", "--test=simulation"]
-    done = FOLDER.run([*command, "--message-format=json-render-diagnostics"], stdout=subprocess.PIPE)
+    done = subprocess.run([*command, "--message-format=json-render-diagnostics"], cwd=FOLDER.source, env=FOLDER.environment(), stdout=subprocess.PIPE)
     if done.returncode != 0:
         raise Refusal("the simulation does not compile. Commit a correction, or choose another commit with --commit")
     return next(message["executable"] for message in map(json.loads, done.stdout.splitlines()) if message.get("executable"))
@@ -108,18 +109,17 @@ def symptom_of(exit_code, output):
 
 
 def resolve(revision):
-    done = subprocess.run(["git", "rev-parse", "--quiet", "--verify", "--short=8", f"{revision}^{{commit}}"], capture_output=True, text=True)
+    done = subprocess.run(["git", "rev-parse", "--quiet", "--verify", f"{revision}^{{commit}}"], capture_output=True, text=True)
     if done.returncode != 0:
         raise Refusal(f"this repository has no commit {revision}. If it is a shallow clone, run: git fetch --unshallow")
-    return done.stdout.strip()
+    return done.stdout[:8]
 
 
 def simulator_at(revision):
     return Simulator(resolve(revision), ",".join(name for name in VARIABLES if name in os.environ) or NONE)
 
 
-def first_new_seed(ranges):
-    seed = FIRST_SEED
+def first_new_seed(seed, ranges):
     for first, last in sorted((int(one.first), int(one.last)) for one in ranges):
         if first <= seed <= last:
             seed = last + 1
@@ -197,10 +197,14 @@ def search(arguments):
     try:
         fcntl.flock(os.open(__file__, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
-        raise Refusal("another search runs in this clone, and already uses all cores") from None
+        print("Another search runs in this clone, and already uses all cores.", file=sys.stderr)
+        return 3
     os.nice(19)
     simulator.build()
-    first = first_new_seed(RANGES.rows()) if arguments.first is None else arguments.first
+    if arguments.first is None:
+        first = first_new_seed(FIRST_SEED, RANGES.rows())
+    else:
+        first = first_new_seed(arguments.first, [one for one in RANGES.rows() if (one.commit, one.variables) == simulator])
     seeds = Search(simulator, first, arguments.minutes)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, seeds.stop)
@@ -231,7 +235,7 @@ def recorded_failure(arguments):
     """The last failure of the seed, preferably one without an explanation. None if it has not failed at the chosen commit."""
     rows = [row for row in FAILED_SEEDS.rows() if int(row.seed) == arguments.seed]
     if arguments.commit:
-        rows = [row for row in rows if row.commit == resolve(arguments.commit)]
+        rows = [row for row in rows if row.commit == arguments.commit] or [row for row in rows if row.commit == resolve(arguments.commit)]
     return (unexplained(rows) or rows)[-1] if rows else None
 
 
@@ -240,7 +244,21 @@ def replay(arguments):
     simulator = Simulator(failed.commit, failed.variables) if failed else simulator_at(arguments.commit or "HEAD")
     simulator.build()
     print(f"Seed {arguments.seed} at commit {simulator.commit}, variables: {simulator.variables}", file=sys.stderr)
-    return 0 if simulator.run(arguments.seed, os.environ.get("RUST_LOG", "debug")).returncode == 0 else 1
+    log, symptom = simulator.run(arguments.seed, os.environ.get("RUST_LOG", "debug"))
+    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # `head` ends the output quietly
+    print(log)
+    print(f"Seed {arguments.seed} fails: {symptom}" if symptom else f"Seed {arguments.seed} passes.", file=sys.stderr)
+    return 1 if symptom else 0
+
+
+def repeat(failed):
+    """Returns the symptom of a replay."""
+    simulator = Simulator(failed.commit, failed.variables)
+    simulator.build()
+    symptom = simulator.symptom(failed.seed)
+    if not symptom:
+        raise Refusal(f"seed {failed.seed} now passes at {failed.commit}, so something outside the seed changed its run")
+    return symptom
 
 
 def explain(arguments):
@@ -249,14 +267,14 @@ def explain(arguments):
         raise Refusal(f"{FAILED_SEEDS.path} has no such failure of seed {arguments.seed}. To list the failures: tests/seeds status")
     if arguments.cause.strip() in ("", NONE):
         raise Refusal("the cause is empty. Say why the seed fails, and name the fix or the known issue")
-    simulator = Simulator(failed.commit, failed.variables)
-    simulator.build()
-    symptom = simulator.symptom(failed.seed)
-    if not symptom and not arguments.passes:
-        raise Refusal(f"seed {failed.seed} now passes at {failed.commit}, so something outside the seed changed its run. "
-                      "Find that cause, and record it with --passes")
-    FAILED_SEEDS.append(failed._replace(date=now(), symptom=symptom or "the replay passes", cause=arguments.cause))
-    print(f"Seed {failed.seed} at {failed.commit}: {symptom or 'the replay passes'}\nIts cause is recorded. Commit {FAILED_SEEDS.path}.")
+    try:
+        symptom = repeat(failed)
+    except Refusal as refusal:
+        if not arguments.unrepeatable:
+            raise Refusal(f"{refusal}. If you know why, record that cause with --unrepeatable") from None
+        symptom = "the replay does not repeat the failure"
+    FAILED_SEEDS.append(failed._replace(date=now(), symptom=symptom, cause=arguments.cause))
+    print(f"Seed {failed.seed} at {failed.commit}: {symptom}\nIts cause is recorded. Commit {FAILED_SEEDS.path}.")
     return 0
 
 
@@ -274,13 +292,13 @@ def parse_arguments():
         subparser.set_defaults(command=command)
     commands[search].add_argument("--minutes", type=float, default=math.inf, help="the time after the build (default: until Ctrl-C)")
     commands[search].add_argument("--count", type=whole_number, default=math.inf, help="the number of seeds")
-    commands[search].add_argument("--first", type=whole_number, help="the first seed (default: the first that has not run)")
+    commands[search].add_argument("--first", type=whole_number, help="the first seed, unless it has run at this commit (default: the first that has never run)")
     commands[search].add_argument("--commit", help="default: HEAD")
     for command in (replay, explain):
         commands[command].add_argument("seed", type=whole_number)
         commands[command].add_argument("--commit", help="default: the commit at which the seed failed")
     commands[explain].add_argument("cause", help="why the seed fails, with the fix or the known issue")
-    commands[explain].add_argument("--passes", action="store_true", help="the cause explains why the replay passes, such as a killed process")
+    commands[explain].add_argument("--unrepeatable", action="store_true", help="the cause says why no replay fails: a killed process, a lost commit")
     return parser.parse_args()
 
 

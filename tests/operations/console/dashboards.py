@@ -16,7 +16,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from tests.harness.broker import REPOSITORY, Broker
 from tests.harness.checks import check, wait_until
-from tests.harness.ports import reserve_port, reserve_ports
+from tests.harness.ports import reserve_port, reserve_ports, reserve_server_port
 from tests.operations.console.members import form_group
 from tests.operations.console.listener import server, yeoul
 
@@ -198,7 +198,7 @@ def prometheus_evaluates(broker):
 
 def prometheus_logs_in(home):
     """Follows docs/metrics.md, with other ports and paths."""
-    port, folder, page = reserve_ports(4)[0], home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
+    port, folder, page = reserve_server_port(), home / "secure", (REPOSITORY / "docs" / "metrics.md").read_text()
     commands, job = re.search(r"To let Prometheus log in.*?```\n(.*?)```.*?```yaml\n(.*?)```", page, re.DOTALL).groups()
     yeoul("security", "init", folder, "--port", port)
     (folder / "yeoul.password").write_text("CHOOSE-ONE\n")

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 from tests.harness.broker import REPOSITORY, START_SECONDS_MAX, Broker, lists_a_broker, yeoul_binary
 from tests.harness.checks import check, wait_until
-from tests.harness.ports import reserve_ports, reserve_server_port
+from tests.harness.ports import reserve_server_port
 from tests.operations.console.web import SECONDS_MAX, Browser, add_console, basic, console_broker
 from tests.operations.security.guarded import Client
 
@@ -54,7 +54,7 @@ def the_default_port_is_used_unless_it_is_taken(home):
 
 
 def a_taken_port_does_not_stop_the_broker(home):
-    port = reserve_ports(3)[0]
+    port = reserve_server_port()
     words = ["--port", port, "--data", home / "default", "--override", f"yeoul.http.listener=127.0.0.1:{port + 2}"]
     with socket.create_server(("127.0.0.1", port + 2)), server(home / "taken.log", "Stop with Ctrl-C", *words) as said:
         warnings = [line for line in said.splitlines() if "yeoul.http.listener" in line]
@@ -72,7 +72,7 @@ def metrics_work_without_a_console(home):
 
 
 def the_compose_example_has_a_login(home):
-    port = reserve_ports(4)[0]
+    port = reserve_server_port()
     page = re.sub(r":(909\d)", lambda found: f":{int(found[1]) - 9092 + port}", (REPOSITORY / "docs" / "console.md").read_text())
     variables = dict(re.findall(r'^ +(KAFKA_\w+): "?(.+?)"?$', page, re.MULTILINE))
     with server(home / "compose.log", f"Console: http://localhost:{port + 3}", "--port", port, "--data", home / "compose", "--environment", **variables):
@@ -136,7 +136,7 @@ def failed_logins_look_alike_and_are_counted(broker):
 
 
 def security_init_gives_a_login_over_https(home):
-    port, folder = reserve_ports(4)[0], home / "secured"
+    port, folder = reserve_server_port(), home / "secured"
     check(f"http://127.0.0.1:{port + 3}" in yeoul("security", "init", folder, "--port", port), "the instructions lack the console")
     password = re.search(r"sasl.password=(.*)", (folder / "librdkafka.properties").read_text())[1]
     node, tls = SimpleNamespace(http_port=port + 3), ssl.create_default_context(cafile=folder / "ca.crt")

@@ -71,7 +71,7 @@
 //! # Tests
 //!
 //! `simulation::exhaustive` visits the states of three voters within small limits, and `simulation::schedules` runs random schedules with
-//! crashes, slow and lost disks, partitions, changes of voters and snapshots: about 1,000 per second on one core. `tests/nightly kraft` runs a million.
+//! crashes, slow and lost disks, partitions, changes of voters and snapshots: about 1,000 per second on one core. `tests/nightly kraft` runs more.
 //! Deliberate errors in the machine show that the schedules find such errors.
 
 #![warn(clippy::missing_errors_doc)]

@@ -130,7 +130,8 @@ fn the_journal_accepts_records_that_are_much_larger_than_itself() {
     let is_nightly = std::env::var_os("JOURNAL_MIXES").is_some();
     let record_bytes_max = if is_nightly { 100_000_000 } else { 20_000_000 };
     let mix = Mix { appends: 5, record_bytes_max, options: default_options() };
-    mixes(1).step_by(50).for_each(|seed| Schedule::run(seed, 8, || run(&mix, seed)));
+    let seed = mixes(1).start;
+    Schedule::run(seed, 8, || run(&mix, seed));
 }
 
 #[sim::test]

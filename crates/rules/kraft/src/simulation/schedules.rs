@@ -287,7 +287,7 @@ fn random_schedules_keep_all_committed_records_and_recover() {
     if let Some(seed) = variable("KRAFT_SEED") {
         return Schedule::new(seed, None, true).run();
     }
-    let (first, count) = (variable("SEED").unwrap_or(0) << 24, variable("KRAFT_SCHEDULES").unwrap_or(5_000));
+    let (first, count) = (variable("SEED").unwrap_or(0), variable("KRAFT_SCHEDULES").unwrap_or(5_000));
     let begin = Instant::now();
     for seed in first..first + count {
         let _named = Named(seed);
