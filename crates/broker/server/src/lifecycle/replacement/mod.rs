@@ -25,7 +25,6 @@ pub(crate) use completion::{complete, join_voters};
 pub(crate) use preparation::Preparation;
 use rules::{Obstacle, Survey};
 
-
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before another attempt.
 const RETRY: Duration = Duration::from_millis(250);
