@@ -71,12 +71,19 @@ def check_failover(cluster, name):
     wait_until_healthy(cluster)
 
 
-def refusal(node):
-    """Starts a node that must exit, and returns the command in its error."""
+def failed_start(node):
+    """Starts a node that must exit, and returns its output."""
     node.format()
     code, out, error = yeoul("server", node.write_properties())
-    commands = re.findall(r"`yeoul ([^`]* BROKER [^`]*)`", out + error)
-    check(code == 1 and commands, f"node {node.id} exited with {code}: {out}{error}")
+    check(code == 1, f"node {node.id} exited with {code}: {out}{error}")
+    return out + error
+
+
+def refusal(node):
+    """The command in the error of a failed start."""
+    error = failed_start(node)
+    commands = re.findall(r"`yeoul ([^`]* BROKER [^`]*)`", error)
+    check(commands, f"node {node.id} names no command: {error}")
     return commands[-1].replace("BROKER", "$BROKERS")
 
 
@@ -144,10 +151,11 @@ def new_id(cluster):
         node.replace_disk()
         node.id = 4
         join_automatically(node)
-        unregister = refusal(node)
+        error = failed_start(node)
+        check("Node 3 is already the witness" in error and "--replace" in error, f"the new witness said {error}")
         run(cluster, f"metadata-quorum --bootstrap-server $BROKERS remove-controller --controller-id 3 --controller-directory-id {directory} --unregister")
         wait_for_voters(cluster, 1, 2)
-        run(cluster, unregister)
+        run(cluster, "cluster unregister --bootstrap-server $BROKERS --id 3")
         node.extra["controller.quorum.auto.join.enable"] = "false"
         cluster.start()
         voters.add(voters.yeoul_quorum, ["--bootstrap-server", cluster.bootstrap], node)
