@@ -95,7 +95,8 @@ def first_batch(cluster):
     topic.write("a")
     with closing(cluster[2].connect()) as connection:
         expect(send_batch(connection, topic, 7, 0), "NOT_LEADER_OR_FOLLOWER")
-        cluster[1].stop()
+        move(topic, [2, 1, 3])
+        topic.elect(PREFERRED)
         topic.wait_for(leader=2)
         topic.write("b")
         if cluster[2].kind == "yeoul":  # Apache Kafka has no such rule
@@ -103,7 +104,6 @@ def first_batch(cluster):
         for sequence in (0, 1):
             expect(send_batch(connection, topic, 7, sequence))
     topic.check_values("ab01")
-    cluster.start()
 
 
 def first_leader(cluster):
