@@ -33,6 +33,8 @@ PROPERTIES = {
     "group.streams.initial.rebalance.delay.ms": "0",
     "group.share.assignment.interval.ms": "0",
     "log.retention.ms": "-1",
+    # On a busy machine, the suite would reach the first check, and the brokers would delete empty groups at different moments.
+    "offsets.retention.check.interval.ms": "86400000",
     "num.partitions": "2",
 }
 LINES_MAX = 12
