@@ -111,15 +111,13 @@ class Run:
         return found
 
     def ask(self, step):
-        if step.until is None:
-            return self.guarded(step.on, lambda: self.ask_once(step))
         deadline = time.monotonic() + READY_SECONDS
         while True:
             found = self.guarded(step.on, lambda: self.ask_once(step))
-            if has(found, step.until):
+            if has(found, step.until or {}) and not awaits_producer_id(step, found):
                 return found
             if time.monotonic() > deadline:
-                raise Failure(f"{step.api} never returned {step.until}: {found}")
+                raise Failure(f"{step.api} never returned {step.until or 'a final response'}: {found}")
             time.sleep(PAUSE_SECONDS)
 
     def ask_once(self, step):
@@ -186,6 +184,11 @@ class Run:
 
     def asked(self, api, **fields):
         return self.connection("a").ask(api, self.player.newest[api], self.variables.resolve(fields))
+
+
+def awaits_producer_id(step, answer):
+    """Both brokers ask for a retry with COORDINATOR_LOAD_IN_PROGRESS if a new producer id takes a moment, as on a busy machine."""
+    return step.api == "InitProducerId" and has(answer, {"error_code": 14})
 
 
 def has(answer, wanted):
