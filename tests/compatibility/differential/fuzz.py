@@ -34,7 +34,7 @@ KEEP_EVERY, ASK_EVERY = 50, 100
 class Worker(threading.Thread):
     """Sends requests one at a time. Each has its own seed."""
 
-    def __init__(self, number, port, served, deadline):
+    def __init__(self, number, port, served, deadline, failures):
         super().__init__(name=f"fuzz-{number}")
         self.draw = random.Random(SEED * THREADS + number)
         self.port = port
@@ -51,14 +51,15 @@ class Worker(threading.Thread):
         # (base offset, records) of the acknowledged batches.
         self.kept = []
         self.count = 0
-        self.failure = None
+        # Those of all workers. The first ends the run, so that the end of the broker's log has its cause.
+        self.failures = failures
 
     def run(self):
         try:
-            while self.due or time.monotonic() < self.deadline:
+            while not self.failures and (self.due or time.monotonic() < self.deadline):
                 self.step()
         except Exception as error:  # the main thread reports every error
-            self.failure = error
+            self.failures.append(repr(error))
 
     def step(self):
         self.count += 1
@@ -147,12 +148,12 @@ def run(broker, advertised, seconds):
     make_topics(broker.port)
     before = resident(broker.pid())
     deadline = time.monotonic() + seconds
-    workers = [Worker(number, broker.port, served_by(advertised), deadline) for number in range(THREADS)]
+    failures = []
+    workers = [Worker(number, broker.port, served_by(advertised), deadline, failures) for number in range(THREADS)]
     for worker in workers:
         worker.start()
     for worker in workers:
         worker.join()
-    failures = [repr(worker.failure) for worker in workers if worker.failure]
     check(broker.process.poll() is None, f"the broker exited with {broker.process.poll()}")
     check(not failures, f"seed {SEED}: {failures}")
     grown = resident(broker.pid()) - before

@@ -114,10 +114,16 @@ class Generator:
         if self.version in field.nullable and self.draw.random() < NULL_SHARE:
             return None
         if field.is_array:
-            elements = [self.one(field) for _ in range(self.draw.choice([0, 1, 1, 1, 2, 3]))]
-            # A topic can repeat too, and the broker closes a connection that names a partition five times (docs/client-budgets.md).
-            return list(dict.fromkeys(elements)) if field.name == "partition_indexes" else elements
+            return self.within_limits(field, [self.one(field) for _ in range(self.draw.choice([0, 1, 1, 1, 2, 3]))])
         return self.one(field)
+
+    def within_limits(self, field, elements):
+        """In these lists, the broker closes a connection that names a partition five times (docs/client-budgets.md). Topics still repeat."""
+        if field.name == "partition_indexes":
+            return list(dict.fromkeys(elements))
+        if field.name == "partitions" and "ShareGroupState" in self.api:
+            return list({element["partition"]: element for element in elements}.values())
+        return elements
 
     def one(self, field):
         if field.kind in self.message.structs:
