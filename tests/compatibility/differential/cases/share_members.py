@@ -19,7 +19,8 @@ def heartbeat(member, epoch, *topics, until=None, **more):
 
 def reading(topic):
     """Member a gets all partitions of a topic, in epoch 3."""
-    return topic, heartbeat("a", 0, topic.name), heartbeat("a", 2, until=3)
+    # Apache Kafka's coordinator learns of a topic after its leader, which would cost an epoch. It knows the topic before the next one has a leader.
+    return topic, Topic("next@"), heartbeat("a", 0, topic.name), heartbeat("a", 2, until=3)
 
 
 def describe(*groups, **more):
