@@ -110,9 +110,10 @@ class Reader:
         known = variables.name_of(text) if len(text) > 8 and text != NO_UUID else None
         if known:
             return known
-        for own, name in ((self.broker.port, "PORT"), (self.broker.controller_port, "CONTROLLER_PORT"), (self.broker.home, "HOME")):
-            # The digits of a port also occur in longer numbers.
-            text = re.sub(rf"(?<!\d){re.escape(str(own))}(?!\d)", name, text)
+        for port, name in ((self.broker.port, "PORT"), (self.broker.controller_port, "CONTROLLER_PORT")):
+            # Only in addresses, because a port such as 15000 is also the value of some settings.
+            text = re.sub(rf":{port}\b", f":{name}", text)
+        text = text.replace(str(self.broker.home), "HOME")
         return UUID.sub(lambda found: found[0] if found[0] == NO_UUID else "UUID", text)
 
 
