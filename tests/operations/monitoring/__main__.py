@@ -28,6 +28,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from tests.harness.batch import TRANSACTIONAL, batch, record
 from tests.harness.broker import Broker, frame, lists_a_broker, receive, yeoul_binary
 from tests.harness.checks import check, wait_until
+from tests.harness.clusters import METADATA_LOG
 from tests.harness.ports import reserve_port
 from tests.harness.suite import Suite
 from tests.harness.wire import Connection
@@ -37,6 +38,7 @@ RECORDS = 500
 IDLE_CONNECTIONS = 10_000
 IDLE_BYTES_MAX = 12_000
 RATE_MAX = 10
+METADATA_TOPIC_ID = f"{1:032x}"
 ANSWER_SECONDS = 20
 ABORT_COMMAND = re.compile(r"hanging transaction.*`yeoul (transactions .*)`")
 # The phases of a request. Their sum is the total time.
@@ -184,6 +186,20 @@ def slow_requests(broker):
     check(1 <= len(lines) <= 40, f"the log has {len(lines)} lines about slow requests")
     produced = [line for line in lines if "Produce" in line or "ApiVersions" in line or "Metadata" in line]
     check(produced and "mostly" in produced[0], f"the log line does not name the slowest part: {lines[0]}")
+
+
+def waiting_metadata_fetch(broker):
+    """An observer waits at the end of the metadata log for longer than `yeoul.slow.request.ms`."""
+    with closing(Connection(broker.controller_port)) as observer:
+        def waits_in_vain():
+            (log,) = observer.ask("DescribeQuorum", 0, METADATA_LOG)["topics"][0]["partitions"]
+            end = {"fetch_offset": log["high_watermark"], "current_leader_epoch": log["leader_epoch"], "last_fetched_epoch": log["leader_epoch"]}
+            response = observer.ask("Fetch", 13, {"max_wait_ms": 1_200, "topics": [{"topic_id": METADATA_TOPIC_ID, "partitions": [end]}]})
+            (fetched,) = response["responses"][0]["partitions"]
+            return fetched["error_code"] == 0 and not fetched["records"]
+        wait_until(waits_in_vain, ANSWER_SECONDS, "a fetch gets no new record")
+    broker.stop()
+    check(not re.search("slow request.*Fetch", broker.log.read_text()), "the broker logs the fetch as slow")
 
 
 class Collector(http.server.ThreadingHTTPServer):
@@ -449,6 +465,7 @@ def main():
             suite.last_words_of(broker)
         with SeenBroker(Path(home) / "three", {"max.connection.creation.rate": str(RATE_MAX)}) as broker:
             suite.step("the limit of new connections per second", too_fast, broker)
+            suite.step("a fetch that waits for new metadata is not slow", waiting_metadata_fetch, broker)
             suite.last_words_of(broker)
         properties = {"transaction.partition.verification.enable": "false", "transaction.abort.timed.out.transaction.cleanup.interval.ms": "500"}
         with SeenBroker(Path(home) / "four", properties) as broker:

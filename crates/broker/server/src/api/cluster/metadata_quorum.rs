@@ -11,7 +11,7 @@ use protocol::messages::{
 use quorum::RequestContext;
 
 use crate::Broker;
-use crate::api::{Call, Handle};
+use crate::api::{Call, Handle, wait_max};
 use crate::network::{Done, Started};
 
 impl Call {
@@ -36,7 +36,12 @@ macro_rules! answer {
 /// Starts a fetch of the metadata log.
 pub(in crate::api) fn start_fetch(broker: &Arc<Broker>, call: Call, reader: Reader) -> Started {
     match call.admit::<FetchRequest>(broker, reader) {
-        ControlFlow::Continue(request) => Started::Waiting(answer!(broker, call, fetch, request)),
+        ControlFlow::Continue(request) => {
+            // The leader holds a fetch until it has new records. Only the time beyond that limit can make the request slow.
+            let awaited = wait_max(broker, request.max_wait_ms);
+            let answer = answer!(broker, call, fetch, request);
+            Started::Waiting(Box::pin(async move { answer.await.noting(|notes| notes.awaited = awaited) }))
+        }
         ControlFlow::Break(done) => Started::Done(done),
     }
 }
