@@ -58,7 +58,7 @@ jobs:
       # The workflow cannot write to the repository. A maintainer commits the lines of a failure, so that it stays listed.
       - name: Show the new lines of the records
         if: always()
-        run: git diff --unified=0 -- 'tests/*.tsv' | sed 's/^/    /' >>"$GITHUB_STEP_SUMMARY"
+        run: git diff --unified=0 -- 'tests/*.tsv' | sed -n 's/^+/    /p' >>"$GITHUB_STEP_SUMMARY"
       - uses: actions/upload-artifact@v4
         if: failure()
         with:

@@ -64,7 +64,7 @@ class BuildFolder:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
-                print(f"Another run uses {self.path}. This run waits for its end.", file=sys.stderr, flush=True)
+                print(f"Another run uses {self.path}. This run waits for its end. To see its processes: fuser -v {lock.name}", file=sys.stderr, flush=True)
                 fcntl.flock(lock, fcntl.LOCK_EX)
             self.update(files)
             yield lock

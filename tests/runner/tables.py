@@ -1,6 +1,7 @@
 """Files of tab-separated values with a header, in which the checks record their runs."""
 
 import fcntl
+import sys
 from pathlib import Path
 
 
@@ -14,6 +15,10 @@ class Table:
     def rows(self):
         lines = self.path.read_text().splitlines() if self.path.exists() else []
         lines = [line for line in lines if line and not line.startswith("#")]
+        for line in lines:
+            if len(line.split("\t")) != len(self.row_type._fields):
+                print(f"{self.path} needs {len(self.row_type._fields)} columns with tabs between them. Correct this line: {line}", file=sys.stderr)
+                sys.exit(2)
         return [self.row_type(*line.split("\t")) for line in lines[1:]]
 
     def append(self, row):

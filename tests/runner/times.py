@@ -30,10 +30,12 @@ GROWTH_SECONDS_MIN = 5
 BUILD_STEPS = {"tools", "compile", "clippy", "docs"}
 
 
-def processes():
+def processes(ignored=()):
     """{process id: Process}, from the fields of proc_pid_stat(5)."""
     found = {}
     for pid in filter(str.isdigit, os.listdir("/proc")):
+        if int(pid) in ignored:
+            continue
         with contextlib.suppress(OSError), open(f"/proc/{pid}/stat", errors="replace") as stat:
             name, _, rest = stat.read().partition("(")[2].rpartition(")")
             fields = rest.split()
@@ -61,10 +63,11 @@ def measure(file, step, *command):
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda *_: None)
     begin = time.monotonic()
+    earlier = processes()
     child = subprocess.Popen(command)
     last_samples = {}
     while child.poll() is None:
-        last_samples.update(descendants(os.getpid(), processes()))
+        last_samples.update(descendants(os.getpid(), processes(ignored=earlier)))
         with contextlib.suppress(subprocess.TimeoutExpired):
             child.wait(SAMPLE_SECONDS)
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)

@@ -34,5 +34,16 @@ def results(clone):
     same([row[-1] for row in clone.rows("tests/nightly.tsv")[-4:]], ["failed", "failed", "not run", "failed"])
 
 
+def hidden_failure(clone):
+    """neither another seed nor a shorter time ends the failure of a search"""
+    prepare(clone, {})
+    clone.run("tests/nightly", "soak", code=1, CODE="1", SEED="5", MINUTES="60")
+    clone.run("tests/nightly", "soak", SEED="6")
+    clone.run("tests/nightly", "status", code=1)
+    clone.run("tests/nightly", "oldest", "1")
+    same(clone.rows("tests/nightly.tsv")[-1][3:5], ["5", "60 min"])
+    clone.run("tests/nightly", "status")
+
+
 def run(suite):
-    run_in_clones(suite, urgency, results)
+    run_in_clones(suite, urgency, results, hidden_failure)
