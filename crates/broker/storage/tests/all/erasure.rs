@@ -112,6 +112,27 @@ fn an_entry_spares_other_epochs_other_timestamps_and_later_values_of_its_key() {
 }
 
 #[sim::test]
+fn a_log_that_starts_within_an_unwritten_batch_erases_the_records_before_its_start() {
+    let disk = SimDisk::new();
+    let (_leader_dir, leader) = filled(&SimDisk::new());
+    let (_, last_batch) = read_all(&leader, 0).pop().unwrap();
+    let (dir, log) = opened(&disk);
+    log.become_follower(3).unwrap();
+    log.restart_at(178, 3).unwrap();
+    dir.close().unwrap();
+    drop((dir, log));
+    let (dir, _) = open_with_large_writes(&disk, 2, usize::MAX).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    log.become_follower(3).unwrap();
+    log.append_fetched(last_batch, 3).unwrap().wait().unwrap();
+    let names = file_names(&disk);
+    assert!(names.iter().any(|name| name.ends_with("178.log")), "the empty segment is not among {names:?}");
+    erase(&dir, &[entry(177)]).unwrap();
+    dir.checkpoint().unwrap();
+    assert_eq!(unstored(&disk), Vec::from_iter(0..178));
+}
+
+#[sim::test]
 fn a_follower_does_not_store_the_records_of_a_leader_that_knows_less() {
     let (disk, (_leader_dir, leader)) = (SimDisk::new(), filled(&SimDisk::new()));
     let ((dir, log), offsets) = (opened(&disk), [4, 177, 178, 179]);
