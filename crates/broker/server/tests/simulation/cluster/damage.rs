@@ -74,7 +74,11 @@ impl Cluster<'_> {
         self.restart_often(index);
         self.run_until("the node repairs the batch", |cluster| {
             let (node, name) = (&cluster.nodes[index], path.parent().and_then(Path::file_name));
-            let mut files = segments(node).filter(|file| file.parent().and_then(Path::file_name) == name);
+            // While the cleaner replaces a segment, its batches are only in files with a further suffix.
+            let is_kept =
+                |file: &PathBuf| [names::LOG, names::SWAP].iter().any(|end| file.to_string_lossy().ends_with(end));
+            let kept = node.disk.files(names::LOG).into_iter().filter(is_kept);
+            let mut files = kept.filter(|file| file.parent().and_then(Path::file_name) == name);
             let is_whole = |file: PathBuf| read(node, &file).is_some_and(|bytes| batches(&bytes).all(|it| it != batch));
             cluster.clients.retired.get() == Some(id) || files.all(is_whole)
         });
