@@ -24,12 +24,12 @@ impl Call {
 macro_rules! answer {
     ($broker:ident, $call:ident, $method:ident, $request:ident) => {{
         let broker = Arc::clone($broker);
-        Box::pin(async move {
+        async move {
             match broker.node.quorum.$method(&$request, $call.quorum_context(&broker)).await {
                 Ok(response) => $call.respond(&response),
                 Err(error) => Done::Close(error.into()),
             }
-        })
+        }
     }};
 }
 
@@ -48,30 +48,30 @@ pub(in crate::api) fn start_fetch(broker: &Arc<Broker>, call: Call, reader: Read
 
 impl Handle for VoteRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(answer!(broker, call, vote, self))
+        Started::Working(Box::pin(answer!(broker, call, vote, self)))
     }
 }
 
 impl Handle for BeginQuorumEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(answer!(broker, call, begin_quorum_epoch, self))
+        Started::Working(Box::pin(answer!(broker, call, begin_quorum_epoch, self)))
     }
 }
 
 impl Handle for EndQuorumEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(answer!(broker, call, end_quorum_epoch, self))
+        Started::Working(Box::pin(answer!(broker, call, end_quorum_epoch, self)))
     }
 }
 
 impl Handle for FetchSnapshotRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(answer!(broker, call, fetch_snapshot, self))
+        Started::Working(Box::pin(answer!(broker, call, fetch_snapshot, self)))
     }
 }
 
 impl Handle for UpdateRaftVoterRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(answer!(broker, call, update_raft_voter, self))
+        Started::Working(Box::pin(answer!(broker, call, update_raft_voter, self)))
     }
 }
