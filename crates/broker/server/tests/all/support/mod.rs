@@ -125,8 +125,20 @@ impl Client {
 
     /// Like `request`, but returns none if the connection was closed.
     pub async fn try_request<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {
-        self.try_send(request, version).await?;
-        self.receive::<R>(version).await
+        self.try_pipeline(std::slice::from_ref(request), version).await?.pop()
+    }
+
+    /// Sends all requests before it reads the first response.
+    pub async fn try_pipeline<R: Request>(&mut self, requests: &[R], version: i16) -> Option<Vec<R::Response>> {
+        let (first_id, mut responses) = (self.correlation_id + 1, Vec::new());
+        for request in requests {
+            self.try_send(request, version).await?;
+        }
+        for correlation_id in first_id..=self.correlation_id {
+            self.correlation_id = correlation_id;
+            responses.push(self.receive::<R>(version).await?);
+        }
+        Some(responses)
     }
 
     pub async fn send<R: Request>(&mut self, request: &R, version: i16) {

@@ -11,6 +11,9 @@ use crate::clients::random_value;
 use crate::history::records_of;
 use crate::world::now_ms;
 
+/// Twice the default of `producer.id.expiration.ms`.
+const BACKFILL_AGE_MS: i64 = 2 * 86_400_000;
+
 impl Clients {
     pub fn builder(&self) -> BatchBuilder {
         let compression =
@@ -19,12 +22,28 @@ impl Clients {
     }
 
     /// Returns a batch and the number of its records. `value` receives the index of a record.
-    pub fn batch(&self, mut builder: BatchBuilder, value: impl Fn(i32) -> Option<String>) -> (Bytes, i32) {
+    pub fn batch(&self, builder: BatchBuilder, value: impl Fn(i32) -> Option<String>) -> (Bytes, i32) {
+        self.batch_at(now_ms(), builder, value)
+    }
+
+    pub fn idempotent_batch(&self, producer_id: i64, sequence: i32) -> (Bytes, i32) {
+        let age_ms = if self.has(Feature::Backfill) { BACKFILL_AGE_MS } else { 0 };
+        self.batch_at(now_ms() - age_ms, self.builder().producer(producer_id, 0, sequence), |index| {
+            self.any_value(index)
+        })
+    }
+
+    fn batch_at(
+        &self,
+        timestamp: i64,
+        mut builder: BatchBuilder,
+        value: impl Fn(i32) -> Option<String>,
+    ) -> (Bytes, i32) {
         let count = if self.has(Feature::SeveralRecords) { self.any_of(&[1, 1, 2, 5]) } else { 1 };
         for index in 0..count {
             // Compaction soon replaces the records of frequent keys. A rare key shows the loss of its record.
             let key = self.random.below(self.any_of(&[3, 20, 10_000])).to_string();
-            builder.push(now_ms(), Some(key.as_bytes()), value(index).as_ref().map(String::as_bytes), &[]);
+            builder.push(timestamp, Some(key.as_bytes()), value(index).as_ref().map(String::as_bytes), &[]);
         }
         (builder.build(), count)
     }

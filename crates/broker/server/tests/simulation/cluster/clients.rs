@@ -128,7 +128,10 @@ impl Clients {
             clients.extend((0..2).map(|_| schemas.read(connect()).boxed_local()));
         }
         for partition in 0..PARTITIONS {
-            clients.push(self.produce_idempotently(connect(), partition).boxed_local());
+            clients.push(match self.has(Feature::Pipelines) {
+                true => self.produce_in_pipeline([connect(), connect()], partition).boxed_local(),
+                false => self.produce_idempotently(connect(), partition).boxed_local(),
+            });
             clients.push(self.consume(connect(), partition).boxed_local());
         }
         clients.push(transactions::run(connect(), "first", false).boxed_local());
@@ -284,7 +287,7 @@ impl Clients {
         partition: i32,
         (id, sequence): (i64, i32),
     ) -> i32 {
-        let (batch, count) = self.batch(self.builder().producer(id, 0, sequence), |index| self.any_value(index));
+        let (batch, count) = self.idempotent_batch(id, sequence);
         let offset = connections.retry(async |connections| send(connections, partition, batch.clone()).await).await;
         debug!(partition, offset, "a producer receives an acknowledgement");
         self.add_acknowledged(partition, offset, &batch);
@@ -481,7 +484,7 @@ pub async fn create_topic(connections: &mut Connections<'_>, mut topic: Creatabl
     [0, ErrorCode::TopicAlreadyExists.code()].contains(&error).then_some(())
 }
 
-async fn new_producer_id(connections: &mut Connections<'_>) -> Option<i64> {
+pub async fn new_producer_id(connections: &mut Connections<'_>) -> Option<i64> {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let response = connections.ask_any_broker(&request, 4).await?;
     succeeded("InitProducerId", response.error_code)?;

@@ -94,6 +94,16 @@ impl<'a> Connections<'a> {
     }
 
     pub async fn request<R: Request>(&mut self, broker: i32, request: &R, version: i16) -> Option<R::Response> {
+        self.pipeline(broker, std::slice::from_ref(request), version).await?.pop()
+    }
+
+    /// Sends all requests before it reads the first response.
+    pub async fn pipeline<R: Request>(
+        &mut self,
+        broker: i32,
+        requests: &[R],
+        version: i16,
+    ) -> Option<Vec<R::Response>> {
         let is_patient = R::API_KEY == JoinGroupRequest::API_KEY || self.clients.random.below(4) == 0;
         let limit = if is_patient { REQUEST_TIMEOUT } else { SHORT_TIMEOUT };
         self.listing_count = self.clients.erasures.listing_count();
@@ -103,7 +113,7 @@ impl<'a> Connections<'a> {
                 None => Client::on(self.sockets.connect(&format!("{}:{BROKER_PORT}", ip(broker))).await.ok()?),
             };
             client.client_id = self.client_id;
-            let response = client.try_request(request, version).await?;
+            let response = client.try_pipeline(requests, version).await?;
             self.open.insert(broker, client);
             Some(response)
         };

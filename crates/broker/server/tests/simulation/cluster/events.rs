@@ -20,6 +20,8 @@ pub enum Event {
     AutomaticReplacement,
     WipedController,
     ClockSkew,
+    TimeJump,
+    FiveRetries,
     CommittedOffsets,
     AbortedOffsets,
     TransactionTimeout,

@@ -17,6 +17,11 @@ pub enum Feature {
     /// Some records are large enough to bypass the journal with the default settings.
     LargeRecords,
     SeveralRecords,
+    /// The idempotent producers have up to five batches in flight.
+    Pipelines,
+    /// The records of the idempotent producers are two days old.
+    Backfill,
+    TimeJump,
     Compression,
     Compaction,
     Retention,
@@ -50,6 +55,10 @@ const FEATURES: [(Feature, u64); 12] = [
     (Feature::ShareGroup, 25),
     (Feature::TransactionVersion1, 30),
 ];
+
+/// Further features with their shares in percent, and the variable that enables each for all seeds.
+const SWITCHES: [(Feature, u64, &str); 3] =
+    [(Feature::Pipelines, 30, "PIPELINES"), (Feature::Backfill, 20, "BACKFILL"), (Feature::TimeJump, 15, "TIME_JUMP")];
 
 type Choices = &'static [(&'static str, &'static [&'static str])];
 
@@ -154,6 +163,14 @@ impl Features {
         features.settings = vec![("log.cleaner.backoff.ms", "100"), ("log.cleaner.dedupe.buffer.size", "65536")];
         features.options.log_dirs.checkpoint_interval = Duration::from_millis(300);
         features
+    }
+
+    pub fn enable_switches(&mut self, random: &SeededRandom) {
+        for (feature, percent, variable) in SWITCHES {
+            if random.below(100) < percent || std::env::var_os(variable).is_some() {
+                self.enable(feature);
+            }
+        }
     }
 
     pub fn enable(&mut self, feature: Feature) {

@@ -21,6 +21,7 @@ mod groups;
 mod layout;
 mod node;
 mod outcomes;
+mod pipelines;
 mod reassignments;
 mod regressions;
 mod schemas;
@@ -30,6 +31,7 @@ mod snapshots;
 mod stored;
 mod tests;
 mod tiers;
+mod time_jumps;
 mod transactions;
 mod unclean;
 mod voters;
@@ -79,6 +81,7 @@ fn layout_of(seed: u64) -> Layout {
     let has_witness = seed % 4 == 3 || std::env::var_os("WITNESS").is_some();
     let mut layout = Layout::new(&SeededRandom::new(!seed), has_witness);
     layout.has_default_timeouts = seed % 7 >= 5 || std::env::var_os("PULSES").is_some();
+    layout.features.enable_switches(&SeededRandom::new(seed.rotate_left(21) ^ 0x5eed));
     if seed % 3 == 1 || std::env::var_os("ERASURES").is_some() {
         layout.features.enable(Feature::Erasures);
     }
@@ -171,9 +174,13 @@ impl<'a> Cluster<'a> {
         let (kinds, mut faults_end) = (faults::choose_faults(&self.random, self.layout), uptime());
         // Many faults at once stop the cluster. Few faults let it continue, so that logs diverge.
         let faults = FAULTS_MIN + self.below(FAULTS_MAX - FAULTS_MIN + 1);
-        for _ in 0..faults {
+        let jumps_before = self.clients.has(Feature::TimeJump).then(|| self.below(faults));
+        for number in 0..faults {
             self.run_for(self.random_duration(FAULT_PHASE_MS_MAX / faults as u64));
             self.check_quorum_leaders();
+            if jumps_before == Some(number) {
+                self.jump_in_time();
+            }
             faults_end = faults_end.max(self.inject_fault(&kinds));
         }
         self.run_for(faults_end.saturating_sub(uptime()));
