@@ -318,6 +318,7 @@ pub(crate) fn producer_options(settings: &Settings) -> Result<ProducerOptions, F
         partitioner: default.partitioner,
         delivery_timeout: settings.millis(DELIVERY_TIMEOUT_MS, default.delivery_timeout)?,
         retries: settings.number(RETRIES, default.retries)?,
+        in_flight_max: settings.number(MAX_IN_FLIGHT_REQUESTS_PER_CONNECTION, default.in_flight_max)?,
         request_bytes_max: settings.number(MAX_REQUEST_SIZE, default.request_bytes_max)?,
         // A buffer of 0 bytes would accept no records.
         buffer_bytes: settings.number(BUFFER_MEMORY, default.buffer_bytes)?.max(1),

@@ -1,13 +1,15 @@
-//! Producer. Callers append records to batches; a background task sends them, one batch at a time for each partition.
+//! Producer. Callers append records to batches; a background task sends them.
 
 mod accumulator;
 mod batch;
+mod pipeline;
 mod queue;
 mod receipt;
 mod sender;
 mod transaction;
 mod transactional;
 
+use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -50,6 +52,9 @@ pub struct ProducerOptions {
     pub delivery_timeout: Duration,
     /// Maximum number of retries of a batch.
     pub retries: u32,
+    /// Maximum number of requests to a broker that wait for their responses. A partition has at most five batches in them, and without
+    /// idempotence only one.
+    pub in_flight_max: NonZeroUsize,
     /// Maximum size of a record with its headers.
     pub request_bytes_max: usize,
     /// Memory for records without a result. If it is full, callers wait up to
@@ -68,6 +73,7 @@ impl Default for ProducerOptions {
             partitioner: Partitioner::Murmur2,
             delivery_timeout: Duration::from_secs(120),
             retries: u32::MAX,
+            in_flight_max: queue::IN_FLIGHT_MAX,
             request_bytes_max: 1 << 20,
             buffer_bytes: 32 << 20,
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::compression::Compression;
-use protocol::records::BatchBuilder;
+use protocol::records::{BatchBuilder, records};
 use tokio::time::Instant;
 
 use super::receipt::{Delivery, Outcome, Receipt};
@@ -42,6 +42,12 @@ pub(super) struct Batch {
     pub(super) opened: Instant,
     /// Number of attempts to send it.
     pub(super) sent: u32,
+    /// The producer id in the encoded batch.
+    pub(super) identity: Option<Identity>,
+    /// The number of batches that its partition has sent since it had none in flight.
+    pub(super) place: u64,
+    /// Whether the broker has rejected an earlier batch of the same producer id for good.
+    pub(super) follows_gap: bool,
     outcome: Outcome,
 }
 
@@ -56,6 +62,9 @@ impl Batch {
             count: 0,
             opened: now,
             sent: 0,
+            identity: None,
+            place: 0,
+            follows_gap: false,
             outcome: Outcome::default(),
         }
     }
@@ -84,8 +93,22 @@ impl Batch {
                 None => builder,
             };
             self.wire = builder.build();
+            self.identity = identity;
         }
         self.wire.clone()
+    }
+
+    /// Undoes the encoding, so that the batch can get another producer id. The broker must not have stored it.
+    pub(super) fn reopen(&mut self, compression: Compression) {
+        let mut builder = BatchBuilder::new(0, compression);
+        for record in records(&self.wire, self.bytes).expect("the producer has encoded the batch") {
+            let record = record.expect("the producer has encoded the record");
+            builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
+        }
+        self.builder = Some(builder);
+        self.identity = None;
+        self.follows_gap = false;
+        self.sent = 0;
     }
 
     /// Sets the result of all records; the base offset -1 means unknown.

@@ -1,17 +1,30 @@
-//! The queue of batches of one partition.
+//! The queue of batches of one partition (pure).
+//!
+//! After a failure, the partition waits for all its responses. It then repeats one batch at a time, from the oldest on.
 
 use std::collections::VecDeque;
+use std::num::NonZeroUsize;
 
 use tokio::time::Instant;
 
 use super::batch::{Batch, Identity};
+use crate::error::ClientError;
+
+/// A broker recognizes the retries of this many batches.
+pub(super) const IN_FLIGHT_MAX: NonZeroUsize = NonZeroUsize::new(5).expect("5 is not 0");
 
 #[derive(Default)]
 pub(super) struct Queue {
     /// Batches that wait to be sent.
     pub(super) sealed: VecDeque<Batch>,
-    /// Whether a batch is in flight. The next one waits for it, so that retries keep the order.
-    pub(super) in_flight: bool,
+    in_flight: usize,
+    /// The place of the last batch that was sent.
+    place: u64,
+    failed: Vec<(Batch, ClientError)>,
+    /// Whether a success has shown that the broker knows the sequence. Apache Kafka lets a second batch overtake the first.
+    is_confirmed: bool,
+    /// The last known leader, until a batch fails.
+    pub(super) leader: Option<i32>,
     /// The earliest time for the next retry.
     pub(super) not_before: Option<Instant>,
     /// The producer id of the sequence numbers. A failed batch leaves a gap, so a new producer id is necessary.
@@ -21,12 +34,56 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn is_empty(&self) -> bool {
-        self.sealed.is_empty() && !self.in_flight
+        self.sealed.is_empty() && self.in_flight == 0
     }
 
-    /// Whether a batch can be sent now.
-    pub(super) fn is_ready(&self, now: Instant) -> bool {
-        !self.in_flight && !self.sealed.is_empty() && self.not_before.is_none_or(|at| at <= now)
+    /// Whether a batch can be sent now. Ends a pause that is over.
+    pub(super) fn poll_ready(&mut self, now: Instant) -> bool {
+        self.not_before.take_if(|at| *at <= now);
+        let limit = if self.is_confirmed && self.failed.is_empty() { IN_FLIGHT_MAX.get() } else { 1 };
+        self.in_flight < limit && !self.sealed.is_empty() && self.not_before.is_none()
+    }
+
+    /// Takes the next batch. Report its result with `note_success` or `note_failure`.
+    pub(super) fn take(&mut self) -> Option<Batch> {
+        let mut batch = self.sealed.pop_front()?;
+        self.place = if self.in_flight == 0 { 0 } else { self.place + 1 };
+        batch.place = self.place;
+        self.in_flight += 1;
+        // Retries go alone, and so does a batch before them, which can have another producer id.
+        let mut next_two = std::iter::once(&batch).chain(self.sealed.front());
+        self.is_confirmed &= next_two.all(|batch| batch.identity.is_none());
+        Some(batch)
+    }
+
+    pub(super) fn note_success(&mut self, batch: &Batch) {
+        self.in_flight -= 1;
+        self.is_confirmed = self.identity.is_some() && batch.identity == self.identity;
+    }
+
+    pub(super) fn note_failure(&mut self, batch: Batch, error: ClientError) {
+        self.in_flight -= 1;
+        self.leader = None;
+        self.failed.push((batch, error));
+    }
+
+    /// Returns the oldest failed batch when all responses have arrived. The later ones return to the queue, and keep their retries.
+    pub(super) fn take_failure(&mut self) -> Option<(Batch, ClientError)> {
+        if self.in_flight > 0 || self.failed.is_empty() {
+            return None;
+        }
+        self.failed.sort_by_key(|(batch, _)| batch.place);
+        for (mut batch, _) in self.failed.drain(1..).rev() {
+            batch.sent = batch.sent.saturating_sub(1);
+            self.sealed.push_front(batch);
+        }
+        self.is_confirmed = false;
+        self.failed.pop()
+    }
+
+    /// Notes that the broker will never store the batch before those that wait for a retry.
+    pub(super) fn note_gap(&mut self) {
+        self.sealed.iter_mut().take_while(|batch| batch.identity.is_some()).for_each(|batch| batch.follows_gap = true);
     }
 
     /// Returns the sequence number of a new batch. It wraps to 0 after the maximum.
@@ -40,25 +97,19 @@ impl Queue {
     pub(super) fn set_identity(&mut self, identity: Identity) {
         if self.identity != Some(identity) {
             self.identity = Some(identity);
+            self.is_confirmed = false;
             self.next_sequence = 0;
         }
     }
 
     /// Puts a failed batch back for a retry.
     pub(super) fn retry_later(&mut self, batch: Batch, not_before: Instant) {
-        self.in_flight = false;
         self.not_before = Some(not_before);
         self.sealed.push_front(batch);
     }
 
     pub(super) fn reset_identity(&mut self) {
-        self.in_flight = false;
         self.identity = None;
         self.next_sequence = 0;
-    }
-
-    /// Returns the time of the next retry, if a batch waits for it.
-    pub(super) fn next_retry(&self) -> Option<Instant> {
-        self.not_before.filter(|_| !self.in_flight && !self.sealed.is_empty())
     }
 }

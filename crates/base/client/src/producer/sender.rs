@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::batch::{Batch, Identity};
+use super::pipeline::Pipeline;
 use super::queue::Queue;
 use super::transactional::SharedTransaction;
 use super::{Command, ProducerOptions, Shared, TopicPartition};
@@ -22,6 +23,10 @@ use crate::error::{ClientError, check};
 
 /// The last version of Produce that uses topic names.
 const PRODUCE_VERSION_MAX: i16 = 12;
+
+/// The errors that the content of a batch causes.
+const INVALID_BATCH: [ErrorCode; 4] =
+    [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge, ErrorCode::InvalidRecord, ErrorCode::InvalidTimestamp];
 
 type Sent = (Vec<(TopicPartition, Batch)>, Result<ProduceResponse, ClientError>);
 
@@ -34,7 +39,9 @@ pub(super) struct SenderTask {
     /// The transaction of the records, if the producer is transactional.
     transaction: Option<SharedTransaction>,
     queues: BTreeMap<TopicPartition, Queue>,
-    requests: JoinSet<Sent>,
+    /// By node id.
+    pipelines: BTreeMap<i32, Pipeline>,
+    requests: JoinSet<(i32, Sent)>,
     flushes: Vec<oneshot::Sender<()>>,
 }
 
@@ -60,6 +67,7 @@ impl SenderTask {
             identity: None,
             transaction,
             queues: BTreeMap::new(),
+            pipelines: BTreeMap::new(),
             requests: JoinSet::new(),
             flushes: Vec::new(),
         }
@@ -76,11 +84,14 @@ impl SenderTask {
                     None => open = false,
                 },
                 () = shared.work.notified() => {}
-                Some(sent) = self.requests.join_next() => if let Ok(sent) = sent { self.complete(sent) },
+                Some(sent) = self.requests.join_next() => if let Ok((leader, sent)) = sent {
+                    self.pipelines.entry(leader).or_default().in_flight -= 1;
+                    self.complete(sent);
+                },
                 () = sleep_until(wake.unwrap_or_else(Instant::now)), if wake.is_some() => {}
             }
             self.take_due(!open || !self.flushes.is_empty());
-            self.send_ready().await;
+            while self.send_ready().await {}
             if self.is_idle() {
                 for done in self.flushes.drain(..) {
                     let _ = done.send(());
@@ -115,7 +126,7 @@ impl SenderTask {
 
     fn next_retry(&self) -> Option<Instant> {
         let lingers = self.shared.accumulator().next_due(|tp| is_free(&self.queues, tp));
-        self.queues.values().filter_map(Queue::next_retry).chain(lingers).min()
+        self.queues.values().filter_map(|queue| queue.not_before).chain(lingers).min()
     }
 
     /// Takes due batches from the accumulator, or all. A partition with a batch to send keeps its open batch, which can grow.
@@ -127,30 +138,42 @@ impl SenderTask {
         }
     }
 
-    /// Sends the first batch of each partition without a batch in flight, with one request for each leader.
-    async fn send_ready(&mut self) {
+    fn has_room(&self, leader: i32) -> bool {
+        self.pipelines.get(&leader).is_none_or(|pipeline| pipeline.in_flight < self.options.in_flight_max.get())
+    }
+
+    /// Sends the next batch of each ready partition, with one request for each leader. Returns whether more batches can be ready.
+    async fn send_ready(&mut self) -> bool {
         let now = Instant::now();
-        let ready = self.queues.iter().filter(|(_, queue)| queue.is_ready(now));
-        let partitions: Vec<TopicPartition> = ready.map(|(tp, _)| tp.clone()).collect();
+        let ready = self.queues.iter_mut().filter_map(|(tp, queue)| queue.poll_ready(now).then(|| tp.clone()));
+        let mut partitions: Vec<TopicPartition> = ready.collect();
+        partitions.retain(|tp| self.queues[tp].leader.is_none_or(|leader| self.has_room(leader)));
         let mut by_leader: BTreeMap<i32, Vec<(TopicPartition, Batch)>> = BTreeMap::new();
         let transaction = self.add_to_transaction(&partitions).await;
-        for tp in partitions {
+        for tp in &partitions {
             let prepared = match &transaction {
-                Ok(()) => self.prepare(&tp).await,
+                Ok(()) => self.prepare(tp).await,
                 Err(error) => Err(copy_error(error)),
             };
+            self.queues.entry(tp.clone()).or_default().leader = prepared.as_ref().ok().copied();
             match prepared {
-                Ok(leader) => by_leader.entry(leader).or_default().extend(self.take(tp)),
-                Err(error) => self.retry_or_fail(tp, error),
+                Ok(leader) if !self.has_room(leader) => {}
+                Ok(leader) => by_leader.entry(leader).or_default().extend(self.take(tp.clone())),
+                Err(error) => {
+                    if let Some((tp, batch)) = self.take(tp.clone()) {
+                        self.complete_one(tp, batch, Err(error));
+                    }
+                }
             }
         }
         for (leader, batches) in by_leader {
             match self.cluster.node(leader).await {
-                Ok(connection) => self.spawn(connection, batches),
+                Ok(connection) => self.spawn(leader, connection, batches),
                 // The batches were not sent, so they keep their retries for the next leader.
                 Err(error) => self.complete((batches, Err(error))),
             }
         }
+        partitions.iter().any(|tp| self.queues[tp].leader.is_some())
     }
 
     /// Adds partitions to the transaction, if there is one.
@@ -206,27 +229,24 @@ impl SenderTask {
     }
 
     fn take(&mut self, tp: TopicPartition) -> Option<(TopicPartition, Batch)> {
-        let queue = self.queues.get_mut(&tp)?;
-        let batch = queue.sealed.pop_front()?;
-        queue.in_flight = true;
+        let batch = self.queues.get_mut(&tp)?.take()?;
         Some((tp, batch))
     }
 
-    fn spawn(&mut self, connection: Connection, mut batches: Vec<(TopicPartition, Batch)>) {
+    fn spawn(&mut self, leader: i32, connection: Connection, mut batches: Vec<(TopicPartition, Batch)>) {
         let request = self.request(&mut batches);
         let acks = self.options.acks;
         let version_max = self.transaction.as_ref().map_or(PRODUCE_VERSION_MAX, SharedTransaction::produce_version_max);
-        self.requests.spawn(async move {
-            let response = send(connection, request, acks, version_max).await;
-            (batches, response)
-        });
+        let call = send(connection.clone(), request, acks, version_max);
+        let response = self.pipelines.entry(leader).or_default().push(connection, call);
+        self.requests.spawn(async move { (leader, (batches, response.await)) });
     }
 
     fn request(&mut self, batches: &mut [(TopicPartition, Batch)]) -> ProduceRequest {
         let mut topics: Vec<TopicProduceData> = Vec::new();
         for ((topic, partition), batch) in batches {
             let queue = self.queues.entry((topic.clone(), *partition)).or_default();
-            let sequence = if batch.sent > 0 { 0 } else { queue.take_sequence(batch.count()) };
+            let sequence = if batch.identity.is_some() { 0 } else { queue.take_sequence(batch.count()) };
             let records = batch.encode(queue.identity, sequence);
             let data = PartitionProduceData { index: *partition, records: Records::Bytes(records) };
             match topics.last_mut().filter(|last| last.name == **topic) {
@@ -269,28 +289,37 @@ impl SenderTask {
         let Some(queue) = self.queues.get_mut(&tp) else { return };
         match result {
             Ok(base_offset) => {
-                queue.in_flight = false;
+                queue.note_success(&batch);
                 self.shared.release(batch.bytes);
                 batch.succeed(tp.1, base_offset);
             }
-            Err(error) => {
-                queue.sealed.push_front(batch);
-                self.retry_or_fail(tp, error);
-            }
+            Err(error) => queue.note_failure(batch, error),
         }
+        self.retry_or_fail(&tp);
     }
 
-    /// Retries or fails the first batch of a partition after an error.
-    fn retry_or_fail(&mut self, tp: TopicPartition, error: ClientError) {
+    /// Retries or fails the oldest failed batch of a partition.
+    fn retry_or_fail(&mut self, tp: &TopicPartition) {
+        let Some(queue) = self.queues.get_mut(tp) else { return };
+        let Some((mut batch, error)) = queue.take_failure() else { return };
         self.cluster.forget(&tp.0);
-        let Some(queue) = self.queues.get_mut(&tp) else { return };
-        let Some(batch) = queue.sealed.pop_front() else { return };
         let now = Instant::now();
         let in_time = batch.opened + self.options.delivery_timeout > now && batch.sent <= self.options.retries;
-        if error.is_retriable() && in_time {
+        let is_out_of_order = error.code() == Some(ErrorCode::OutOfOrderSequenceNumber);
+        let may_have_overtaken = is_out_of_order && batch.place > 0;
+        if is_out_of_order && batch.follows_gap {
+            batch.reopen(self.options.compression);
+            queue.retry_later(batch, now);
+        } else if (error.is_retriable() || may_have_overtaken) && in_time {
             let pause = self.cluster.options().retry_backoff.pause(batch.sent, dice());
             queue.retry_later(batch, now + pause);
         } else {
+            // After other failures, the broker can have this batch and the later ones. A new producer id would duplicate them.
+            if error.code().is_some_and(|code| INVALID_BATCH.contains(&code)) {
+                queue.note_gap();
+            }
+            // Wakes the task for the next batch.
+            queue.not_before = Some(now);
             queue.reset_identity();
             self.identity = None;
             self.transaction.iter().for_each(|transaction| transaction.on_batch_failed(&error));
