@@ -97,7 +97,7 @@ def outage(cluster):
     cluster[2].stop()
     same([error_of(topic.send(value)) for value in (framed(known, b""), b"{}")], ["NONE", INVALID])
     requests = [topic.request(framed(number, b""), producer=(8, 0, sequence)) for sequence, number in enumerate([known + 1, known])]
-    same(list(map(error_of, topic.pipeline(requests))), [RETRY, RETRY])
+    same(list(map(error_of, topic.pipeline(requests))), [RETRY, "NOT_LEADER_OR_FOLLOWER"])
     cluster.start().wait_until_in_sync()
     same(cluster[2].registry.register("outage-value", record("outage_value", n="long")), known + 1)
     same([expect(it)["base_offset"] for it in topic.pipeline(requests)], [3, 4])

@@ -72,7 +72,7 @@ def overtaken_retry(cluster):
 
 
 def gap_after_outage(cluster):
-    """a batch behind a rejected batch gets the same retriable error"""
+    """a batch behind a rejected batch gets a retriable error"""
     topic = Topic(cluster, "gap", [1, 2, 3], {"min.insync.replicas": 3})
     topic.write("a", producer=(7, 0, 0))
     with closing(cluster[1].connect()) as connection:
@@ -84,9 +84,9 @@ def gap_after_outage(cluster):
         expect(send(1), "NOT_ENOUGH_REPLICAS")
         cluster[3].resume()
         expect(retried(cluster, lambda: topic.produce(cluster[1], "d"), {"NOT_ENOUGH_REPLICAS"}))
-        expect(send(2), "NOT_ENOUGH_REPLICAS" if cluster[1].kind == "yeoul" else "OUT_OF_ORDER_SEQUENCE_NUMBER")
+        expect(send(2), "NOT_LEADER_OR_FOLLOWER" if cluster[1].kind == "yeoul" else "OUT_OF_ORDER_SEQUENCE_NUMBER")
         expect(send(1))
-        expect(send(3), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+        topic.check_gap(cluster[1], (7, 0, 3))
 
 
 def first_batch(cluster):
@@ -107,13 +107,12 @@ def first_batch(cluster):
 
 
 def first_leader(cluster):
-    """the first leader asks an unknown producer for a retry only if it has rejected an earlier batch"""
+    """the second batch of a new producer does not overtake the first, which came before its topic"""
     topic = Topic(cluster, "original", [2, 3])
     topic.write("a")
     early = copy(topic)
     early.name = "early"
     with closing(cluster[2].connect()) as connection:
-        expect(send_batch(connection, topic, 7, 5))
         expect(send_batch(connection, early, 7, 0), "UNKNOWN_TOPIC_OR_PARTITION")
         Topic(cluster, early.name, [2, 3]).write("a")
         if cluster[2].kind == "yeoul":
@@ -138,9 +137,9 @@ def unordered_connections(cluster):
     """an unknown producer keeps its order, although its batches arrive unordered on several connections"""
     topic = with_new_leader(cluster, "unordered")
     if cluster[2].kind == "yeoul":
-        for sequence, error in [(2, "NOT_LEADER_OR_FOLLOWER"), (1, "NOT_LEADER_OR_FOLLOWER"), (2, "OUT_OF_ORDER_SEQUENCE_NUMBER")]:
+        for sequence in (2, 1, 2):
             with closing(cluster[2].connect()) as connection:
-                expect(send_batch(connection, topic, 7, sequence), error)
+                expect(send_batch(connection, topic, 7, sequence), "NOT_LEADER_OR_FOLLOWER")
     for sequence in range(3):
         expect(topic.produce(cluster[2], str(sequence), producer=(7, 0, sequence)))
     topic.check_values("a012")

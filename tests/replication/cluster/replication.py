@@ -120,7 +120,7 @@ def idempotence(cluster):
     write("ab")
     cluster[1].kill()
     check(write("abc") == [0, 1, 2], "the new leader appended a retried batch")
-    expect(topic.produce(topic.leader(), "gap", producer=(ids[0], 0, 9)), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+    topic.check_gap(topic.leader(), (ids[0], 0, 9))
     topic.restore_preferred_leader()
     # A producer snapshot contains only the last batch, so a restarted broker may not know earlier batches.
     check(write("cd", first_sequence=2) == [2, 3], "the first leader appended a retried batch")

@@ -161,7 +161,7 @@ def expired_log(cluster):
     cluster.until(lambda: size_of(cluster[3], topic.name) == 0, "the follower has deleted the segment")
     move_leader(cluster, topic.name, 3)
     check_equal(topic.write("a", producer=(producer_id, 0, 0)), [0])
-    expect(topic.produce(cluster[3], "gap", producer=(producer_id, 0, 2)), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+    topic.check_gap(cluster[3], (producer_id, 0, 2))
     cluster.start().wait_until_in_sync()
     move_leader(cluster, topic.name, 1)
     check_equal(topic.offset(LATEST), 1)

@@ -56,6 +56,12 @@ class Topic:
         """The result of request(leader)."""
         return retried(self.cluster, lambda: request(self.leader()), NOT_LEADER_YET)
 
+    def check_gap(self, node, producer):
+        """Checks that a leader rejects a batch behind a gap. Yeoul first asks for a retry."""
+        if node.kind == "yeoul":
+            expect(self.produce(node, "gap", producer=producer), "NOT_LEADER_OR_FOLLOWER")
+        expect(self.produce(node, "gap", producer=producer), "OUT_OF_ORDER_SEQUENCE_NUMBER")
+
     def produce_request(self, value, acks=-1, key=None, producer=(-1, -1, -1), timeout_ms=TIMEOUT_MS, attributes=0):
         now_ms = int(time.time() * 1000)
         records = batch(record(value.encode(), key=key and key.encode()), attributes=attributes, producer=producer, times=(now_ms, now_ms))

@@ -18,7 +18,7 @@ import tempfile
 from tests.harness.checks import Failure
 from tests.harness.clusters import WITH_WITNESS, Cluster
 from tests.harness.suite import NIGHTLY, Suite, selected
-from tests.replication.faults import early_coordinators, leader_changes, moving, nemesis, rolling, swapping, transactional, witnessing
+from tests.replication.faults import early_coordinators, leader_changes, moving, nemesis, new_producers, rolling, swapping, transactional, witnessing
 from tests.replication.faults.chain import Chain
 from tests.replication.faults.disks import Disk
 from tests.replication.faults.network import Network
@@ -132,6 +132,8 @@ def early_coordinator(suite, home):
 def changing_leaders(suite, home):
     suite.step("leader-changes: librdkafka writes each record once", leader_changes.run, home, SECONDS or 120)
     suite.step("leader-changes: librdkafka fails after an unclean election has lost its record", leader_changes.lose_record, tempfile.mkdtemp(dir=home))
+    suite.step("leader-changes: no batch overtakes the first of a producer", new_producers.overtake, tempfile.mkdtemp(dir=home), SECONDS or 60)
+    suite.step("leader-changes: three clients continue in a recreated topic", new_producers.recreate, tempfile.mkdtemp(dir=home))
 
 
 PARTS = {

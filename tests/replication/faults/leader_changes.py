@@ -16,6 +16,10 @@ from tests.replication.cluster.topics import Topic
 
 TOPIC, PARTITIONS = "changes", range(24)
 ROUNDS_PER_CHANGE = 100
+# The brokers must not need to recognize the client.
+SETTINGS = {
+    "client.software.name": "any", "client.software.version": "1", "enable.idempotence": True, "linger.ms": 1, "retry.backoff.ms": 10,
+    "queue.buffering.max.messages": 0, "delivery.report.only.error": True}
 
 
 def change_leaders(cluster, change):
@@ -26,9 +30,7 @@ def change_leaders(cluster, change):
 def produce(cluster, seconds):
     """Writes the numbers from 0 to each partition, and returns their count."""
     errors, changes, end = [], [], time.monotonic() + seconds
-    producer = Producer({
-        "bootstrap.servers": cluster.bootstrap, "enable.idempotence": True, "linger.ms": 1, "retry.backoff.ms": 10,
-        "queue.buffering.max.messages": 0, "delivery.report.only.error": True, "on_delivery": lambda error, _: errors.append(error)})
+    producer = Producer({**SETTINGS, "bootstrap.servers": cluster.bootstrap, "on_delivery": lambda error, _: errors.append(error)})
     with ThreadPoolExecutor(1) as operator:
         for number in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
             for index in PARTITIONS:

@@ -159,7 +159,7 @@ class Numbered:
 
     NOT_YET = (3, 5, 6)
     OUT_OF_ORDER = 45
-    # The state of a producer expires one day after the timestamps of its batches.
+    # In Apache Kafka, the state of a producer expires one day after the timestamps of its batches.
     times = (FIRST_TIMESTAMP_MS, FIRST_TIMESTAMP_MS)
 
     def __init__(self):

@@ -109,7 +109,7 @@ CASES = [
     ("invalid lz4 data", produce(batch(noise(500), attributes=3)), "error -1"),
     ("invalid zstd data", produce(batch(noise(500), attributes=4)), "error -1"),
     ("a control batch from a client", produce(batch(GOOD, attributes=0x20)), "error 87"),
-    ("an out-of-order sequence number", produce(batch(GOOD, producer=(77, 0, 50))), "error 0"),
+    ("an out-of-order sequence number", produce(batch(GOOD, producer=(77, 0, 50))), "error 6" if default_kind() == "yeoul" else "error 0"),
     ("acks of 7", produce(batch(GOOD), acks=7), "error 21"),
 ]
 

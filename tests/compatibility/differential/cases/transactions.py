@@ -5,6 +5,7 @@ from dataclasses import replace
 from tests.compatibility.differential.cases.coordinators import find
 from tests.compatibility.differential.cases.logs import fetch, list_offsets, produce, wanted
 from tests.compatibility.differential.cases.members import offsets, stable
+from tests.compatibility.differential.cases.producers import retried
 from tests.compatibility.differential.script import ONCE, Answer, Ask, Batch, Case, Sum, Topic, on_topic
 from tests.harness.batch import TRANSACTIONAL
 
@@ -99,14 +100,15 @@ CASES = [
     case("EndTxn", "a commit", write(), *wrong_owners(lambda **other: end(True, **other)), *ended(True), end(True), end(False), committed()),
     case("EndTxn", "an abort", write(), *ended(False), end(False), end(True), committed()),
     case("EndTxn", "no transaction", end(True), end(False)),
-    case("Produce", "a transaction", add(0, version=3), write(), write(), write(1), write(5), *ended(True), write(2), committed(),
+    case("Produce", "a transaction", add(0, version=3), write(), write(), write(1), retried(write(5)), *ended(True), write(2), committed(),
          versions=PRODUCE_VERSIONS),
     case("Produce", "a partition that the producer has not added", write(), describe(), versions=PRODUCE_VERSIONS),
     case("Produce", "a batch after the end of its transaction", add(0, version=3), write(), *ended(True, version=4), write(1), committed(),
          versions=PRODUCE_VERSIONS),
     case("Produce", "wrong transactional producers", write(transactional_id="unknown"), write(transactional_id=""), write(epoch=7),
          write(producer=Sum("$producer", 1)), versions=PRODUCE_VERSIONS),
-    case("Produce", "a transaction that does not begin at sequence 0", add(0, version=3), write(3), versions=PRODUCE_VERSIONS),
+    case("Produce", "a transaction that does not begin at sequence 0", add(0, version=3), *[replace(write(3), compared=False)] * 2, write(3),
+         versions=PRODUCE_VERSIONS),
     case("Produce", "a batch behind a failed verification", write(), add(0, version=3), write(1), write(), versions=PRODUCE_VERSIONS),
     case("Produce", "two transactional producers", produce((0, batch()), (1, batch(epoch=1)), transactional_id="x@"), versions=ONCE),
     case("Produce", "a transaction beside other batches", produce((0, batch()), (1, Batch("b")), (2, batch()), transactional_id="x@"),

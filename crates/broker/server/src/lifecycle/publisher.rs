@@ -529,9 +529,6 @@ impl Publisher {
         let Assigned { topic, settings, number, known, .. } = *assigned;
         let leads = known.leading_broker() == Some(self.node_id);
         let former = self.partitions.in_any_role(topic.id, number);
-        let same_role = former
-            .as_ref()
-            .filter(|it| it.leads == leads && it.leader_epoch == known.leader_epoch && Arc::ptr_eq(&it.log, &log));
         let partition = Partition {
             leads,
             topic_id: topic.id,
@@ -539,7 +536,6 @@ impl Publisher {
             log_dir: directory.dir,
             acknowledgements: directory.acknowledgements,
             leader_epoch: known.leader_epoch,
-            role_since_ms: same_role.map_or_else(|| self.clock.uptime_ms(), |it| it.role_since_ms),
             replica,
             in_sync: known.isr.len(),
             in_sync_min: in_sync_min(settings, known),

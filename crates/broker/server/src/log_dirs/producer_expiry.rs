@@ -29,9 +29,10 @@ async fn run(node: Weak<Node>, log_dirs: Weak<LogDirs>) {
 
 /// Expires the inactive producers of all partitions. Each log is locked while its producers are checked.
 fn expire(node: &Node, log_dirs: &LogDirs) {
-    let (now_ms, expiration_ms) = (node.host.clock.now_ms(), i64::from(node.config().logs.producer_id_expiration_ms));
+    let (uptime_ms, expiration_ms) =
+        (node.host.clock.uptime_ms(), i64::from(node.config().logs.producer_id_expiration_ms));
     let logs = log_dirs.directories.online().flat_map(|opened| opened.dir.logs());
-    let expired: usize = logs.map(|log| log.expire_producers(now_ms, expiration_ms)).sum();
+    let expired: usize = logs.map(|log| log.expire_producers(uptime_ms, expiration_ms)).sum();
     if expired > 0 {
         tracing::debug!(expired, "expired inactive producer ids");
         log_dirs.producers.recount(node, &log_dirs.directories);

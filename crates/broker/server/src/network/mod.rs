@@ -4,7 +4,6 @@
 //! [`Stream`](net::Stream).
 
 pub(crate) mod connection_limits;
-pub(crate) mod rejected_batches;
 
 mod admission;
 mod cold;

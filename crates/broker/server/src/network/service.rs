@@ -18,7 +18,6 @@ use tokio::time::Instant;
 
 use super::response::{Notes, Response};
 use super::timing::Finish;
-use crate::network::rejected_batches::RejectedBatches;
 
 /// A future with the result of a request that is not done yet.
 pub type Pending = Pin<Box<dyn Future<Output = Done> + Send>>;
@@ -142,7 +141,6 @@ pub struct Peer {
     pub(crate) is_hurried: AtomicBool,
     /// None on a listener without SASL.
     pub(crate) session: Option<Arc<Mutex<Session>>>,
-    pub(crate) rejected_batches: RejectedBatches,
     /// The commits without a member that have moved offsets forward, in a row. They distinguish consumers from tools.
     pub(crate) forward_commits: AtomicU8,
     /// Whether the connection has sent a request that a consumer does not send to its coordinator.
@@ -164,7 +162,6 @@ impl Peer {
             is_follower: AtomicBool::new(false),
             is_hurried: AtomicBool::new(false),
             session: None,
-            rejected_batches: RejectedBatches::default(),
             forward_commits: AtomicU8::new(0),
             is_admin: AtomicBool::new(false),
             group_texts: OnceLock::new(),

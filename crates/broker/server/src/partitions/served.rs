@@ -32,8 +32,6 @@ pub(crate) struct Partition {
     /// The requests that wait for the journal of this directory.
     pub(crate) acknowledgements: Arc<Acknowledgements>,
     pub(crate) leader_epoch: i32,
-    /// The uptime at which the partition got this role, leader epoch and log.
-    pub(crate) role_since_ms: i64,
     /// `None` if the partition has a single replica.
     pub(crate) replica: Option<Arc<LocalReplica>>,
     /// The number of in-sync replicas, including this one.

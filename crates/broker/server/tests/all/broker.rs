@@ -186,13 +186,13 @@ async fn the_last_five_batches_of_a_producer_are_detected_as_duplicates() {
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
     let producer = client.request(&request, 5).await;
     assert_eq!((producer.error_code, producer.producer_epoch), (0, 0));
-    // A start forgets producers with old timestamps.
-    let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64;
+    // The timestamps are in 1970, as in a backfill.
     let request = |sequence| {
         let builder = BatchBuilder::new(0, Compression::None).producer(producer.producer_id, 0, sequence);
-        produce("t", 0, builder.append(now_ms, None, Some(b"v"), &[]).build())
+        produce("t", 0, builder.append(1, None, Some(b"v"), &[]).build())
     };
     let mut sent = async |sequence| produced(&client.request(&request(sequence), 9).await);
+    assert_eq!(sent(1).await.0, ErrorCode::NotLeaderOrFollower.code());
     for sequence in 0..6 {
         assert_eq!(sent(sequence).await, (0, i64::from(sequence)));
     }
@@ -200,6 +200,7 @@ async fn the_last_five_batches_of_a_producer_are_detected_as_duplicates() {
         assert_eq!(sent(sequence).await, (0, i64::from(sequence)));
     }
     assert_eq!(sent(0).await.0, ErrorCode::OutOfOrderSequenceNumber.code());
+    assert_eq!(sent(8).await.0, ErrorCode::NotLeaderOrFollower.code());
     assert_eq!(sent(8).await.0, ErrorCode::OutOfOrderSequenceNumber.code());
     assert_eq!(sent(6).await, (0, 6));
     server.stop().await.unwrap();

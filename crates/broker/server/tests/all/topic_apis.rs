@@ -134,10 +134,13 @@ async fn added_partitions_accept_writes_and_list_their_producers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inactive_producers_expire() {
     let data = tempfile::tempdir().unwrap();
-    let server = start_with(data.path(), &[("producer.id.expiration.check.interval.ms", "1")]).await;
+    let server = start_with(
+        data.path(),
+        &[("producer.id.expiration.check.interval.ms", "1"), ("producer.id.expiration.ms", "1")],
+    )
+    .await;
     let mut client = Client::connect(&server).await;
     assert_eq!(client.create_topic("t", 1).await, 0);
-    // The timestamp of the batch is in 1970.
     let written = client.request(&produce("t", 0, batch("v", Some((40, 0)))), 9).await;
     assert_eq!(written.responses[0].partition_responses[0].error_code, 0);
     let mut known = async || {

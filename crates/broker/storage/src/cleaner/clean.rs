@@ -128,7 +128,7 @@ impl Cleaning<'_> {
         Ok(damaged)
     }
 
-    /// Stores the offsets that a start needs after this cleaning, and proves the producer state and the transaction indexes.
+    /// Stores the offsets that a start needs after this cleaning, and proves the transaction indexes.
     fn prepare(&self) -> Result<(), CleanError> {
         // A repair has lowered the cleaned offset since the dirty part was determined.
         let cleaned_end = self.dir.cleaned_offset(self.log).unwrap_or(i64::MAX).max(self.log.log_start_offset());
@@ -139,11 +139,6 @@ impl Cleaning<'_> {
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
         let pace = |bytes| (self.pace)(bytes).is_ok();
-        // The proof can find an open transaction in the dirty part.
-        if !self.log.prove_producers(&pace)? || self.log.last_stable_offset() < self.dirty_part.first_uncleanable_offset
-        {
-            return Err(CleanError::Canceled);
-        }
         for segment in self.log.segments_from(0) {
             if !pace(0) || !self.log.prove_index(&segment, &pace)? {
                 return Err(CleanError::Canceled);

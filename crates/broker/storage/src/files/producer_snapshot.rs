@@ -3,8 +3,7 @@
 //! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of 46 bytes. Only the
 //! last batch of each producer is stored.
 //!
-//! A log adds the [`Stamp`] of its partition (u32) if the open transactions follow from its batches. Apache Kafka includes these bytes in the
-//! CRC, and otherwise ignores them.
+//! A log adds the [`Stamp`] of its partition (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores them.
 
 use std::path::Path;
 

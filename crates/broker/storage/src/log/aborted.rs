@@ -1,40 +1,25 @@
 //! Aborted transactions. They stay in memory until their markers have left the tail and the transaction index is on disk.
 //!
-//! If an index or the producer state has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild.
-
-use std::sync::atomic::{AtomicI64, Ordering};
+//! If an index has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild.
 
 use host::threads::RwLock;
 
-use super::producer_files::{open_transactions, stored_marker};
+use super::producer_files::stored_marker;
 use super::{Log, LogSlice, ReadRequest, SliceData, Writer};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::{AbortedTransaction, collect_aborted, count_below};
-use crate::log_dir::Rebuild;
 use crate::producers::Producers;
 use crate::segment::{MarkerScan, Segment, SegmentError};
-use crate::{ReadError, StorageError, TopicPartition};
+use crate::{ReadError, StorageError};
 
 /// Aborted transactions whose markers are in the tail or above the recovery point, sorted by last offset. Has its own lock, so that
 /// readers do not wait for appends.
+#[derive(Default)]
 pub(super) struct RecentlyAborted {
     entries: RwLock<Vec<AbortedTransaction>>,
-    /// A copy of [`Producers::unproven_below`]. The entries and the last stable offset can be wrong about the records below it.
-    unproven_below: AtomicI64,
-    /// The number of offsets that readers have scanned while the producer state was unproven.
-    scanned_offsets: AtomicI64,
 }
 
 impl RecentlyAborted {
-    pub(super) fn of(producers: &Producers) -> RecentlyAborted {
-        let unproven_below = AtomicI64::new(producers.unproven_below);
-        RecentlyAborted { entries: RwLock::default(), unproven_below, scanned_offsets: AtomicI64::new(0) }
-    }
-
-    pub(super) fn unproven_below(&self) -> i64 {
-        self.unproven_below.load(Ordering::Acquire)
-    }
-
     pub(super) fn add(&self, aborted: Option<AbortedTransaction>) {
         if let Some(aborted) = aborted {
             self.entries.write().push(aborted);
@@ -76,8 +61,6 @@ struct Aborted {
     /// The first offset whose outcome is unknown, because its transaction is open or its marker may be damaged.
     undecided: Option<i64>,
     damage: Option<StorageError>,
-    /// Whether a proof of the producer state would spare consumers enough scans.
-    wants_proof: bool,
 }
 
 fn merged(mut entries: Vec<AbortedTransaction>, recent: Vec<AbortedTransaction>) -> Vec<AbortedTransaction> {
@@ -88,47 +71,15 @@ fn merged(mut entries: Vec<AbortedTransaction>, recent: Vec<AbortedTransaction>)
 }
 
 impl Log {
-    /// Replaces the producer state. Readers that see its last stable offset also see whether it is proven.
+    /// Replaces the producer state.
     pub(super) fn set_producers(&self, writer: &mut Writer, producers: Producers) {
-        self.aborted.unproven_below.store(producers.unproven_below, Ordering::Release);
         writer.producers = producers;
-        self.retry_proofs();
         self.update_last_stable_offset(writer);
-    }
-
-    /// Replaces the open and the recently aborted transactions with those of a scan that has reached the end of the log. The caller
-    /// holds `destage`.
-    pub(super) fn correct_transactions(&self, writer: &mut Writer, scan: MarkerScan) {
-        let (open, believed) = (scan.open(), open_transactions(&writer.producers.to_snapshot()));
-        // The first offsets also differ after retention has deleted the first batch.
-        let is_missed = |(producer_id, _): &(i64, i64)| believed.iter().all(|(known, _)| known != producer_id);
-        open_transactions(&open).into_iter().filter(is_missed).for_each(|missed| self.warn_of_reopened(missed));
-        if writer.producers.prove(&open) {
-            tracing::warn!(log = %self.id, "corrected the open transactions of a producer snapshot, which did not match the log");
-        }
-        *self.aborted.entries.write() = scan.aborted;
-        self.update_last_stable_offset(writer);
-        // A read that began with the old last stable offset must start again.
-        self.segments.count_replacement();
-        self.aborted.unproven_below.store(0, Ordering::Release);
-    }
-
-    fn warn_of_reopened(&self, (producer_id, first_offset): (i64, i64)) {
-        let TopicPartition { topic, partition } = self.id.topic_partition();
-        tracing::warn!(
-            log = %self.id, producer_id, first_offset,
-            "a transaction has no marker in the log, although the producer snapshot lacks it. read_committed consumers wait for it. \
-             Check first that its producer is gone, with `yeoul transactions find-hanging`. If so, abort it, which hides its records: \
-             yeoul transactions --bootstrap-server HOST:PORT abort --topic {topic} --partition {partition} --start-offset {first_offset}"
-        );
     }
 
     /// Adds the transactions that end between two offsets to the segment that has just received these batches. Also keeps them in memory,
     /// because a failed flush truncates the segments.
     pub(super) fn hand_over_aborted(&self, segment: &Segment, from: i64, to: i64) {
-        if self.aborted.unproven_below() > 0 {
-            segment.doubt_index();
-        }
         self.aborted.between(from, to).into_iter().for_each(|aborted| segment.append_aborted(aborted));
     }
 
@@ -153,16 +104,12 @@ impl Log {
     fn aborted_between(&self, from: i64, to: i64) -> Result<Aborted, StorageError> {
         // Read the memory first: transactions removed after this point are already in the segments.
         let recent = self.aborted.overlapping(from, to);
-        let scan = || self.in_unchanged_segments(|| self.find_in_markers(from, to));
-        if from.max(0) < self.aborted.unproven_below() {
-            return scan();
-        }
         if !self.is_below_tail(from) {
             return Ok(Aborted { entries: recent, ..Aborted::default() });
         }
         let mut found = match self.in_segments(|| self.find_in_indexes(from, to))? {
             Some(entries) => Aborted { entries, ..Aborted::default() },
-            None => scan()?,
+            None => self.in_unchanged_segments(|| self.find_in_markers(from, to))?,
         };
         found.entries = merged(found.entries, recent);
         Ok(found)
@@ -171,10 +118,6 @@ impl Log {
     /// Returns all aborted transactions that overlap the offsets, or `None` until the indexes are proven. A scan would miss a transaction
     /// that is open there without a record.
     pub(super) fn proven_aborted(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
-        if self.aborted.unproven_below() > 0 {
-            self.queue_proof(Rebuild::Proof);
-            return Ok(None);
-        }
         let recent = self.aborted.overlapping(from, to);
         if !self.is_below_tail(from) {
             return Ok(Some(recent));
@@ -226,22 +169,13 @@ impl Log {
         if damage.is_none() && !is_done(&scan) {
             self.scan_newest(&mut scan, from)?;
         }
-        let wants_proof = self.aborted.unproven_below() > 0 && self.is_worth_a_proof(&scan, from);
         scan.aborted.retain(|entry| entry.concerns(from, to));
         let undecided = (damage.is_some() || !is_done(&scan)).then(|| scan.decided_end());
-        Ok(Aborted { entries: scan.aborted, undecided, damage, wants_proof })
-    }
-
-    /// Counts the scan of a reader. A proof reads the whole log, so a log without transactions gets one only after its readers have scanned
-    /// as much.
-    fn is_worth_a_proof(&self, scan: &MarkerScan, from: i64) -> bool {
-        let offsets = scan.end_offset().saturating_sub(from.max(0)).max(0);
-        let scanned = self.aborted.scanned_offsets.fetch_add(offsets, Ordering::Relaxed).saturating_add(offsets);
-        scan.has_transactions || scanned >= self.log_end_offset() - self.log_start_offset()
+        Ok(Aborted { entries: scan.aborted, undecided, damage })
     }
 
     /// Continues a scan of the segments with the batches that they lacked, but not below `from`.
-    pub(super) fn scan_newest(&self, scan: &mut MarkerScan, from: i64) -> Result<(), StorageError> {
+    fn scan_newest(&self, scan: &mut MarkerScan, from: i64) -> Result<(), StorageError> {
         self.for_each_batch(scan.end_offset().max(from), self.log_end_offset(), &mut |header, bytes| {
             scan.add(0, header, stored_marker(header, bytes));
         })
@@ -261,9 +195,6 @@ impl Log {
                 return Ok((LogSlice { data: SliceData::Empty, ..slice }, Vec::new()));
             };
             let decided = self.aborted_between(request.offset, end);
-            if decided.as_ref().is_ok_and(|aborted| aborted.wants_proof) {
-                self.queue_proof(Rebuild::Proof);
-            }
             let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
             // Otherwise the entries may be gone, although the slice still refers to their records.
             if self.generation() == generation && self.log_start_offset() <= request.offset {
@@ -276,7 +207,7 @@ impl Log {
         &self,
         request: &ReadRequest,
         slice: LogSlice,
-        Aborted { entries, undecided, damage, .. }: Aborted,
+        Aborted { entries, undecided, damage }: Aborted,
     ) -> Result<(LogSlice, Vec<AbortedTransaction>), StorageError> {
         let Some(undecided) = undecided else { return Ok((slice, entries)) };
         let data = if undecided > request.offset { self.read_visible(request, undecided)? } else { SliceData::Empty };
@@ -291,15 +222,7 @@ impl Log {
 
     /// Returns the end offset for consumers with `isolation.level=read_committed`.
     pub fn last_stable_offset(&self) -> i64 {
-        if self.waits_for_proof() {
-            self.queue_proof(Rebuild::UrgentProof);
-        }
         self.offsets.last_stable()
-    }
-
-    /// Returns whether an unproven transaction holds back the last stable offset. If it exists only in a snapshot, no marker will end it.
-    pub(crate) fn waits_for_proof(&self) -> bool {
-        self.offsets.has_unstable_below(self.aborted.unproven_below())
     }
 
     /// Releases the transactions whose markers are below the high watermark.

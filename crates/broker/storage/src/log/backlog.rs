@@ -17,10 +17,6 @@ pub(super) struct Backlog {
     pub(super) checkpoint: Queued,
     /// The watchers will be called soon.
     pub(super) announcement: Queued,
-    /// A scan will prove the producer state for readers. Stays set if a damaged batch prevents that.
-    pub(super) proof: Queued,
-    /// The same for the last stable offset.
-    pub(super) urgent_proof: Queued,
     /// The cleaner, a repair or an erasure is writing new segments.
     pub(super) rewrite: Queued,
     /// The next start will complete a failed replacement of segments.

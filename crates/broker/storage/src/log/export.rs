@@ -120,7 +120,7 @@ impl Export {
         for hole in self.log.holes().into_iter().filter(|hole| hole.start < self.offsets.end) {
             self.log.check_whole(hole.start.max(self.offsets.start)).map_err(StorageError::from)?;
         }
-        // A proof of the producer state can lower the last stable offset. That offset hides a transaction below the local start.
+        // The last stable offset hides a transaction below the local start.
         let is_stable = || {
             self.offsets.end <= self.log.last_stable_offset() && !self.log.offsets.has_unstable_below(self.offsets.end)
         };

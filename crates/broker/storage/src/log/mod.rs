@@ -137,6 +137,8 @@ pub struct Log {
     segments: SegmentList,
     offsets: LogOffsets,
     aborted: RecentlyAborted,
+    /// Whether a cleaner has run before the start, which does not know the topic's settings yet.
+    was_compacted: bool,
     watchers: Watchers,
     readers: Mutex<Readers>,
 
@@ -273,7 +275,7 @@ impl Log {
         self.writer.lock().producers.entry_count()
     }
 
-    /// Returns whether the log keeps a state or an unfinished verification of the producer.
+    /// Returns whether the log keeps a state, an unfinished verification or an attempt of the producer.
     pub fn has_producer(&self, producer_id: i64) -> bool {
         self.writer.lock().producers.has_entry(producer_id)
     }
@@ -284,8 +286,9 @@ impl Log {
     }
 
     /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their number.
-    pub fn expire_producers(&self, now_ms: i64, expiration_ms: i64) -> usize {
-        self.writer.lock().producers.expire(now_ms, expiration_ms)
+    /// The time counts from the first call after the producer's last batch.
+    pub fn expire_producers(&self, uptime_ms: i64, expiration_ms: i64) -> usize {
+        self.writer.lock().producers.expire(uptime_ms, expiration_ms)
     }
 
     /// Returns the size of all batches, on disk or in memory.
@@ -320,7 +323,7 @@ impl Log {
     /// Returns whether a read at this offset can block on disk I/O, for its batches or for their aborted transactions. A read that
     /// hides erased records counts too, because it can decompress batches.
     pub fn is_cold(&self, offset: i64) -> bool {
-        self.is_below_tail(offset) || offset < self.aborted.unproven_below() || self.hidden().is_some()
+        self.is_below_tail(offset) || self.hidden().is_some()
     }
 
     pub(crate) fn is_below_tail(&self, offset: i64) -> bool {

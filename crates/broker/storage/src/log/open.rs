@@ -46,6 +46,8 @@ pub(crate) struct LogFiles {
     pub(crate) log_start: i64,
     /// A checkpoint has stored `log_start`. If the first segment starts later, the segments before it are missing.
     pub(crate) knows_log_start: bool,
+    /// The checkpoint of the cleaner lists the log.
+    pub(crate) was_compacted: bool,
     /// The broker shut down cleanly.
     pub(crate) clean: bool,
     pub(crate) replay: Replay,
@@ -74,6 +76,7 @@ struct Loaded {
     producers: Producers,
     /// The offset of the producer state.
     producers_end: i64,
+    was_compacted: bool,
     epochs: LeaderEpochs,
     recovery: LogRecovery,
     /// Offset of the producer snapshot that does not belong to a segment.
@@ -154,7 +157,8 @@ fn load(
     let snapshots = files.snapshots();
     remove_snapshots_above(partition_dir, &snapshots, at_most);
     let within = bases.first().map_or(0, |(base, _)| *base)..=at_most;
-    let snapshot = newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, &bases), now_ms);
+    let snapshot =
+        newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, &bases), files.was_compacted);
     let is_segment = |offset: i64| bases.iter().any(|(base, _)| *base == offset);
     let snapshot_offset = snapshot.as_ref().map_or(files.log_start, |(offset, _)| *offset);
     let mut loaded = Loaded {
@@ -163,6 +167,7 @@ fn load(
         snapshot: snapshot.as_ref().map(|(offset, _)| *offset).filter(|offset| !is_segment(*offset)),
         producers: Producers::default(),
         producers_end: snapshot_offset,
+        was_compacted: files.was_compacted,
         epochs,
         recovery: LogRecovery::default(),
         finished: files.clean,
@@ -297,9 +302,6 @@ impl Opener<'_> {
                  `yeoul scrub` repairs them from another replica"
             );
         }
-        if loaded.producers.unproven_below > 0 {
-            segment.doubt_index();
-        }
         aborted.into_iter().for_each(|entry| segment.append_aborted(entry));
         loaded.recovery.verified_bytes += recovery.verified_bytes;
         loaded.recovery.truncated_bytes += recovery.truncated_bytes;
@@ -357,6 +359,7 @@ impl Log {
             unsynced: Vec::new(),
             producers: Producers::default(),
             producers_end: start_offset,
+            was_compacted: false,
             epochs: LeaderEpochs::default(),
             recovery: LogRecovery::default(),
             snapshot: None,
@@ -460,7 +463,7 @@ impl Log {
         epochs.truncate_from_end(end);
         epochs.truncate_from_start(log_start);
         let offsets = LogOffsets::new(log_start, if loaded.finished { end } else { recovery_point }, end);
-        let aborted = RecentlyAborted::of(&loaded.producers);
+        let aborted = RecentlyAborted::default();
         let writer = Writer {
             leadership: Leadership::default(),
             producers: loaded.producers,
@@ -496,6 +499,7 @@ impl Log {
             segments: SegmentList::new(loaded.segments),
             offsets,
             aborted,
+            was_compacted: loaded.was_compacted,
             watchers: Watchers::default(),
             readers: Mutex::default(),
             status: Status::default(),

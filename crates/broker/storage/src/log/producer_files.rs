@@ -1,6 +1,5 @@
 //! Writes producer snapshots of a log, and restores the producer state from them.
 
-use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,16 +14,12 @@ use crate::files::{names, store_whole};
 use crate::producers::Producers;
 use crate::segment::{PartitionDir, Segment, SegmentError};
 
-/// The default of Kafka's `producer.id.expiration.ms`.
-const EXPIRATION_MS: i64 = 24 * 60 * 60 * 1000;
-
 /// The producer state at an offset that is not in a segment yet.
 pub(super) struct PendingSnapshot {
     pub(super) offset: i64,
     /// Whether a segment starts at this offset. If so, the snapshot is kept with the segment.
     pub(super) at_roll: bool,
     entries: Vec<ProducerEntry>,
-    is_proven: bool,
 }
 
 impl PendingSnapshot {
@@ -33,13 +28,11 @@ impl PendingSnapshot {
     }
 
     fn at_checkpoint(offset: i64, producers: &Producers) -> PendingSnapshot {
-        let (entries, is_proven) = (producers.to_snapshot(), producers.unproven_below == 0);
-        PendingSnapshot { offset, at_roll: false, entries, is_proven }
+        PendingSnapshot { offset, at_roll: false, entries: producers.to_snapshot() }
     }
 
-    /// An unproven state gets no stamp, so that it is still unproven after a start.
     pub(super) fn encode(&self, partition_dir: &PartitionDir) -> Vec<u8> {
-        producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp().filter(|_| self.is_proven))
+        producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp())
     }
 
     /// Writes the snapshot without a flush. If it is lost, the next start only has to read more batches.
@@ -99,10 +92,10 @@ impl Log {
         Ok(())
     }
 
-    /// Whether the log starts with a proven snapshot at this offset. A write without a flush could lose it, and no batches restore it.
+    /// Whether the log starts with a snapshot at this offset. A write without a flush could lose it, and no batches restore it.
     fn has_first_snapshot(&self, offset: i64) -> bool {
         let is_first = self.segments.read().first().is_some_and(|first| first.base_offset() == offset);
-        is_first && matches!(self.partition_dir.load_snapshot(offset), Some((_, true)))
+        is_first && self.partition_dir.load_snapshot(offset).is_some()
     }
 
     /// Keeps the last two snapshots that do not belong to a segment. A start needs the older one until the recovery point of the newer one
@@ -145,20 +138,6 @@ impl Log {
         let segments = self.segments.read();
         segments.iter().filter(|it| it.base_offset() < end_offset).for_each(|segment| segment.forget_open_at_start());
         Ok(())
-    }
-
-    /// Stamps the snapshot at the start of a segment if a scan has found the same open transactions. After a restart, the next scan
-    /// begins there. The caller holds `destage`.
-    pub(super) fn stamp_snapshot(&self, offset: i64, open: &[ProducerEntry]) {
-        let dir = &self.partition_dir;
-        let (Some(stamp), Some((entries, false))) = (dir.snapshot_stamp(), dir.load_snapshot(offset)) else { return };
-        let segments = self.segments.read().clone();
-        let is_same = open_transactions(&entries) == open_transactions(open);
-        if is_same && matches!(is_foreign(&entries, offset, &segments), Ok(false)) {
-            // A failure only costs a longer scan.
-            let _ =
-                store_whole(&*dir.disk, &snapshot_path(dir, offset), &producer_snapshot::encode(entries, Some(stamp)));
-        }
     }
 
     fn snapshots_in_dir(&self) -> Result<Vec<i64>, StorageError> {
@@ -204,10 +183,10 @@ impl Log {
     fn replay_producers(&self, end_offset: i64) -> Result<Producers, StorageError> {
         let first = self.first_segment_offset();
         let offsets = self.snapshots_in_dir()?;
-        let now_ms = self.context.host.clock.now_ms();
+        let is_compacted = self.was_compacted || self.config.load().compacted;
         let segments = self.segments.read().clone();
         let (start, mut producers) =
-            newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, &segments, now_ms)
+            newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, &segments, is_compacted)
                 .unwrap_or((self.log_start_offset(), Producers::default()));
         self.for_each_batch(start, end_offset, &mut |header, bytes| {
             producers.record(header, stored_marker(header, bytes));
@@ -260,32 +239,22 @@ pub(super) fn newest_snapshot(
     offsets: &[i64],
     within: RangeInclusive<i64>,
     segments: &[Arc<Segment>],
-    now_ms: i64,
+    is_compacted: bool,
 ) -> Option<(i64, Producers)> {
     offsets.iter().rev().filter(|offset| within.contains(offset)).find_map(|offset| {
-        let (entries, is_stamped) = partition_dir.load_snapshot(*offset)?;
-        if !is_stamped && is_foreign(&entries, *offset, segments).unwrap_or(false) {
-            let path = snapshot_path(partition_dir, *offset);
-            tracing::warn!(path = %path.display(), "the broker ignores a producer snapshot that does not match the log");
-            return None;
-        }
-        let mut producers = Producers::from_snapshot(&entries, now_ms, EXPIRATION_MS);
-        producers.unproven_below = if is_stamped && is_current(&entries, *offset, segments) { 0 } else { *offset };
-        Some((*offset, producers))
+        let entries = partition_dir.load_snapshot(*offset)?;
+        // Retention and the tier also remove the first batch of a transaction, and then only the snapshot knows its producer.
+        let is_usable = !is_compacted || is_current(&entries, *offset, segments);
+        is_usable.then(|| (*offset, Producers::from_snapshot(&entries)))
     })
 }
 
-/// Returns the producer ids and first offsets of the open transactions.
-pub(super) fn open_transactions(entries: &[ProducerEntry]) -> BTreeSet<(i64, i64)> {
-    let all = entries.iter().map(|entry| (entry.producer_id, entry.current_txn_first_offset));
-    all.filter(|(_, first_offset)| *first_offset >= 0).collect()
-}
-
 /// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended. Apache Kafka can
-/// compact a marker away, and keep the snapshot with its stamp. But a marker outlives its batches, and no cleaner changes the last segment.
+/// compact a marker away, and keep the snapshot. But a marker outlives its batches, and no cleaner changes the last segment.
 pub(super) fn is_current(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> bool {
+    let mut open = entries.iter().map(|entry| entry.current_txn_first_offset).filter(|first| *first >= 0);
     segments.last().is_some_and(|last| last.base_offset() <= offset)
-        || open_transactions(entries).iter().all(|(_, first)| matches!(batch_with(*first, segments), Ok(Some(_))))
+        || open.all(|first| matches!(batch_with(first, segments), Ok(Some(_))))
 }
 
 /// Finds the batch with an offset, unless compaction or retention has removed it.
@@ -293,20 +262,6 @@ fn batch_with(offset: i64, segments: &[Arc<Segment>]) -> Result<Option<BatchHead
     let Some(segment) = segments.iter().rfind(|segment| segment.base_offset() <= offset) else { return Ok(None) };
     let located = segment.borrow_file(|| segment.locate(offset, segment.size()))?;
     Ok(located.map(|it| it.header).filter(|batch| batch.base_offset <= offset))
-}
-
-/// Returns whether a snapshot names an offset after its own, or its newest batch differs from that in the log. The sequence numbers of
-/// another partition would reject new batches, or take them for duplicates.
-///
-/// Compaction changes none of the compared fields. A marker with a new epoch leaves its entry without a batch.
-fn is_foreign(entries: &[ProducerEntry], offset: i64, segments: &[Arc<Segment>]) -> Result<bool, SegmentError> {
-    if entries.iter().any(|entry| entry.last_offset.max(entry.current_txn_first_offset) >= offset) {
-        return Ok(true);
-    }
-    let Some(newest) = entries.iter().max_by_key(|entry| entry.last_offset) else { return Ok(false) };
-    let named = (newest.producer_id, newest.epoch, newest.last_offset, newest.last_sequence);
-    let batch = batch_with(newest.last_offset, segments)?;
-    Ok(batch.is_some_and(|it| named != (it.producer_id, it.producer_epoch, it.last_offset(), it.last_sequence())))
 }
 
 /// Removes snapshots above an offset. After a crash, they may not match the remaining records.

@@ -1,20 +1,16 @@
-//! Rebuilds transaction indexes from the batches, and proves the open transactions of the producer state.
+//! Rebuilds transaction indexes from the batches.
 
 use std::cell::Cell;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use host::threads::MutexGuard;
 
 use super::Log;
-use super::backlog::Queued;
 use super::destage::DestageState;
 use super::producer_files::is_current;
 use crate::StorageError;
 use crate::files::names;
-use crate::files::transaction_index::count_below;
-use crate::log_dir::Rebuild;
 use crate::segment::{MarkerScan, OpenTransactions, Segment, SegmentError, Trust};
 
 /// Writes to the active segment wait while a rebuild reads its last bytes.
@@ -24,32 +20,11 @@ const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 type Pace<'a> = &'a dyn Fn(usize) -> bool;
 
 impl Log {
-    /// Lets the thread of the log directory rebuild an index without a proof. If the producer state is unproven, its proof comes first.
+    /// Lets the thread of the log directory rebuild an index without a proof.
     pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
-        if self.aborted.unproven_below() == 0 && segment.change_trust(&[Trust::Unproven], Trust::Queued) {
-            self.context.rebuilds.add(self.id.topic_partition(), Rebuild::Index(Arc::downgrade(segment)));
+        if segment.change_trust(&[Trust::Unproven], Trust::Queued) {
+            self.context.rebuilds.add(self.id.topic_partition(), Arc::downgrade(segment));
         }
-    }
-
-    /// Lets the same thread prove the producer state.
-    pub(super) fn queue_proof(&self, proof: Rebuild) {
-        if self.place_of(&proof).enter() {
-            self.context.rebuilds.add(self.id.topic_partition(), proof);
-        }
-    }
-
-    fn place_of(&self, proof: &Rebuild) -> &Queued {
-        if proof.is_urgent() { &self.backlog.urgent_proof } else { &self.backlog.proof }
-    }
-
-    /// Does the work that the log has queued. Blocks on disk I/O.
-    pub(crate) fn rebuild(self: &Arc<Self>, rebuild: &Rebuild, pace: Pace<'_>) -> Result<(), StorageError> {
-        if let Rebuild::Index(segment) = rebuild {
-            return segment.upgrade().map_or(Ok(()), |segment| self.prove_index(&segment, pace).map(drop));
-        }
-        let damaged = self.meets_damage(|| self.prove_producers(pace).map(drop));
-        self.place_of(rebuild).set(matches!(damaged, Ok(true)));
-        damaged.map(drop)
     }
 
     /// Withdraws the proofs of all segments, because the batches contradict one of them.
@@ -63,13 +38,6 @@ impl Log {
         for segment in self.segments.read().iter() {
             segment.change_trust(&[Trust::Unprovable], Trust::Unproven);
         }
-        self.retry_proofs();
-    }
-
-    /// The same for the producer state. A second entry in the queue is harmless.
-    pub(super) fn retry_proofs(&self) {
-        self.backlog.proof.set(false);
-        self.backlog.urgent_proof.set(false);
     }
 
     /// Rebuilds the index of a segment unless it has a proof, or a damaged batch prevents that. Returns `false` after a cancellation: by
@@ -77,7 +45,7 @@ impl Log {
     pub(crate) fn prove_index(&self, segment: &Segment, pace: Pace<'_>) -> Result<bool, StorageError> {
         let (base_offset, mut is_canceled) = (segment.base_offset(), false);
         let damaged = self.meets_damage(|| {
-            is_canceled = segment.needs_rebuild()? && self.rebuild_indexes(base_offset..=base_offset, pace)?.is_none();
+            is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset, pace)?;
             Ok(())
         });
         let trust = if matches!(damaged, Ok(true)) { Trust::Unprovable } else { Trust::Unproven };
@@ -104,64 +72,27 @@ impl Log {
         Ok(true)
     }
 
-    /// Corrects the transactions of an unproven producer state. Returns whether the state is proven now: `pace`, a truncation or a deletion
-    /// cancels the scan. Blocks on disk I/O.
-    pub(crate) fn prove_producers(self: &Arc<Self>, pace: Pace<'_>) -> Result<bool, StorageError> {
-        if self.aborted.unproven_below() == 0 {
-            return Ok(true);
-        }
-        let (truncation_count, first) = (self.truncation_count(), self.first_segment_offset());
-        // The scan must also replace the aborted transactions in memory.
-        let from = self.recovery_point().min(self.tail.read().start_offset());
-        let Some(mut scan) = self.rebuild_indexes(from..=i64::MAX, pace)? else { return Ok(false) };
-        let mut writer = self.writer.lock();
-        if self.is_truncated_since(truncation_count) || self.is_canceling_rebuilds() {
-            return Ok(false);
-        }
-        let scanned_end = scan.end_offset().max(first);
-        self.scan_newest(&mut scan, from)?;
-        if self.first_segment_offset() > scanned_end {
-            // Retention has overtaken the scan, which can have skipped a marker.
-            drop(writer);
-            return self.prove_producers(pace);
-        }
-        let mut state = self.destage.lock();
-        self.correct_transactions(&mut writer, scan);
-        // The next checkpoint or shutdown must store a snapshot with a stamp.
-        state.finished = false;
-        drop((state, writer));
-        self.mark_dirty();
-        self.wake_watchers();
-        Ok(true)
-    }
-
-    /// Scans the segments that hold some offsets, and earlier ones if their open transactions are unknown. Rebuilds each index that has no
-    /// proof. The result has the aborted transactions that end at these offsets, and is `None` after a cancellation.
-    fn rebuild_indexes(
-        &self,
-        offsets: RangeInclusive<i64>,
-        pace: Pace<'_>,
-    ) -> Result<Option<MarkerScan>, SegmentError> {
+    /// Scans the segment with a base offset, and earlier ones if their open transactions are unknown. Rebuilds each index that has no
+    /// proof. Returns `false` after a cancellation.
+    fn rebuild_indexes(&self, base_offset: i64, pace: Pace<'_>) -> Result<bool, SegmentError> {
         let segment_cuts = self.destage.lock().segment_cuts;
-        let Some((mut segment, open)) = self.scan_start(*offsets.start()) else { return Ok(None) };
+        let Some((mut segment, open)) = self.scan_start(base_offset) else { return Ok(false) };
         let mut scan = MarkerScan::after(&open);
         loop {
             self.check_continues(&segment)?;
             let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, segment_cuts, pace));
-            let Some(_state) = scanned? else { return Ok(None) };
+            let Some(_state) = scanned? else { return Ok(false) };
             if segment.aborted()?.is_none() {
                 replace_index(&segment, &scan)?;
             }
-            scan.forget_ended(*offsets.start());
+            scan.forget_ended();
             let next = self.segment_after(&segment);
             if let Some(next) = &next {
-                let open = scan.open();
-                self.stamp_snapshot(next.base_offset(), &open);
-                next.set_open_at_start(open);
+                next.set_open_at_start(scan.open());
             }
-            match next.filter(|next| next.base_offset() <= *offsets.end()) {
+            match next.filter(|next| next.base_offset() <= base_offset) {
                 Some(next) => segment = next,
-                None => return Ok(Some(scan)),
+                None => return Ok(true),
             }
         }
     }
@@ -218,7 +149,7 @@ impl Log {
 
 /// Replaces the index of a segment with the entries of a scan that has reached its end.
 fn replace_index(segment: &Segment, scan: &MarkerScan) -> Result<(), SegmentError> {
-    let entries = scan.aborted[count_below(&scan.aborted, segment.base_offset())..].to_vec();
+    let entries = scan.aborted.clone();
     let (aborted, path) = (entries.len(), segment.path(names::TRANSACTION_INDEX));
     match segment.replace_aborted(entries, scan.last_batch.filter(|_| segment.size() > 0))? {
         0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no proof"),

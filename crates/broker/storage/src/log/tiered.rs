@@ -79,12 +79,9 @@ impl Log {
         copy.restart_copy(offset)
     }
 
-    /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. The next upload can need it.
+    /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. No batch can restore it later.
     pub(super) fn keep_producers_at(&self, offset: i64) -> Result<(), StorageError> {
-        if offset > self.stored_end()
-            || offset <= self.log_start_offset()
-            || self.partition_dir.load_snapshot(offset).is_some()
-        {
+        if offset <= self.log_start_offset() || self.partition_dir.load_snapshot(offset).is_some() {
             return Ok(());
         }
         let bytes = PendingSnapshot::at_roll(offset, &self.rebuild_producers(offset)?).encode(&self.partition_dir);

@@ -311,10 +311,7 @@ impl Log {
         self.destage.lock().stored_epochs = None;
         writer.snapshots.retain(|snapshot| snapshot.offset <= offset);
         self.aborted.truncate(offset);
-        let mut producers = self.rebuild_producers(offset)?;
-        // The remaining aborted transactions come from the old state.
-        producers.unproven_below = producers.unproven_below.max(writer.producers.unproven_below.min(offset));
-        self.set_producers(writer, producers);
+        self.set_producers(writer, self.rebuild_producers(offset)?);
         writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         Ok(())

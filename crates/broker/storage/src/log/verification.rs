@@ -4,7 +4,7 @@ use protocol::records::{BatchHeader, read_end_txn};
 
 use super::Log;
 use crate::AppendError;
-use crate::producers::{Attempt, Origin, ProducerError, TransactionalWrite, VerificationGuard};
+use crate::producers::{Order, Origin, ProducerError, TransactionalWrite, VerificationGuard};
 
 impl Log {
     /// Returns whether the log remembers a batch or a marker of the producer, and so knows its next sequence number.
@@ -12,15 +12,15 @@ impl Log {
         self.writer.lock().producers.has_state(producer_id)
     }
 
-    /// Notes that the leader has received a batch of an unknown producer. The log then appends no later batch before the oldest one.
-    /// Returns `None` for a known producer and for an invalid sequence number, which the append checks.
-    pub fn note_attempt(&self, batch: &BatchHeader, leader_epoch: i32, now_ms: i64) -> Option<Attempt> {
-        self.writer.lock().producers.note_attempt(batch, leader_epoch, now_ms)
+    /// Notes a batch that the leader has not appended, and returns whether it can have overtaken another one. The log remembers the
+    /// oldest such batch of each producer, until it appends one.
+    pub fn note_attempt(&self, batch: &BatchHeader, leader_epoch: i32) -> Order {
+        self.writer.lock().producers.note_attempt(batch, leader_epoch)
     }
 
     /// Frees the place that [`note_attempt`](Log::note_attempt) keeps, if this batch has it.
-    pub fn forget_attempt(&self, batch: &BatchHeader) {
-        self.writer.lock().producers.forget_attempt(batch);
+    pub fn abandon_attempt(&self, batch: &BatchHeader) {
+        self.writer.lock().producers.abandon_attempt(batch);
     }
 
     /// Returns a guard if the transaction coordinator must confirm the partition before this write. Append the batch with
@@ -31,9 +31,9 @@ impl Log {
     pub fn begin_verification(
         &self,
         write: TransactionalWrite,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Result<Option<VerificationGuard>, ProducerError> {
-        self.writer.lock().producers.begin_verification(write, now_ms)
+        self.writer.lock().producers.begin_verification(write, uptime_ms)
     }
 
     /// Checks a guard without an append. The group coordinator checks before it decides, because a rejected append reloads its groups.

@@ -129,6 +129,7 @@ impl LogDir {
         let (recovery_point, log_start) = (finished.log_end_offset(), finished.log_start_offset());
         let entries = self.context.host.disk.list(&dir).map_err(|source| StorageError::io(&dir, source))?;
         let files = LogFiles {
+            was_compacted: finished.config().compacted,
             id,
             dir,
             entries,

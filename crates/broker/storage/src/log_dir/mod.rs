@@ -55,7 +55,6 @@ pub use erasures::ErasedTopic;
 pub use open::{LOCK_FILE, lock};
 pub use options::{DestageMode, LogDirOptions};
 pub(crate) use pace::Pace;
-pub(crate) use rebuilds::Rebuild;
 pub use report::RecoveryReport;
 pub(crate) use space_limits::SpaceLimits;
 pub use space_limits::overhead_bytes;

@@ -313,6 +313,7 @@ impl LogDir {
             recovery_point,
             has_lost_recovery_point: opening.has_lost_recovery_points || is_outdated,
             log_start,
+            was_compacted: opening.cleaned_offsets.contains_key(&partition),
             knows_log_start: is_served && (has_start || self.context.is_of_witness()),
             clean: opening.clean,
             replay,
@@ -392,6 +393,7 @@ impl LogDir {
             let entries = Vec::new();
             let (recovery_point, log_start, clean) = (0, 0, false);
             let files = LogFiles {
+                was_compacted: false,
                 id,
                 dir,
                 entries,

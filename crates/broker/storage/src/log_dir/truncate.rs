@@ -33,7 +33,7 @@ impl LogDir {
     }
 
     fn restart_together(&self, restarts: &[Restart]) -> Result<(), AppendError> {
-        let seed = |it: &Restart| it.log.store_seed(it.offset, &Producers::from_snapshot(&it.producers, 0, i64::MAX));
+        let seed = |it: &Restart| it.log.store_seed(it.offset, &Producers::from_snapshot(&it.producers));
         in_parallel(restarts, || seed)?;
         let begun = restarts.iter().map(|it| it.log.begin_restart(it.offset, it.leader_epoch));
         Ok(self.context.finish_truncations(begun.collect::<Result<_, _>>()?)?)

@@ -3,6 +3,7 @@
 //! An append first [checks](Producers::check) a batch, which changes nothing, and [records](Producers::record) it once it has its offsets.
 //! Recovery records batches without checking them.
 
+mod attempts;
 mod earlier;
 mod state;
 mod transactions;
@@ -13,12 +14,14 @@ use protocol::ErrorCode;
 use protocol::records::{BatchHeader, EndTxn};
 use thiserror::Error;
 
+use attempts::Attempts;
+pub use attempts::Order;
 pub(crate) use earlier::EarlierBatches;
 pub use state::Duplicate;
 use state::ProducerState;
 use transactions::Transactions;
 use verification::Verifications;
-pub use verification::{Attempt, TransactionalWrite, VerificationGuard};
+pub use verification::{TransactionalWrite, VerificationGuard};
 
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
@@ -27,7 +30,7 @@ use crate::files::transaction_index::AbortedTransaction;
 const IDLE_OFFSETS: i64 = 10_000_000;
 
 /// Compares two sequence numbers, which wrap around at 2^31.
-pub fn is_sequence_after(sequence: i32, other: i32) -> bool {
+fn is_sequence_after(sequence: i32, other: i32) -> bool {
     (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
 }
 
@@ -126,14 +129,13 @@ pub struct Producers {
     transactions: Transactions,
     // Boxed, because most partitions have no transactions.
     verifications: Option<Box<Verifications>>,
-    /// Only a snapshot without a stamp tells about the transactions of the records below this offset, so they can be wrong. 0 if the state
-    /// is *proven*: it follows from the batches of this log.
-    pub(crate) unproven_below: i64,
+    // `None` while all batches succeed.
+    attempts: Option<Box<Attempts>>,
 }
 
 impl Producers {
-    /// Restores the state from a snapshot, without expired producers.
-    pub fn from_snapshot(entries: &[ProducerEntry], now_ms: i64, expiration_ms: i64) -> Producers {
+    /// Restores the state from a snapshot. Its timestamps come from clients, so each producer counts as active.
+    pub fn from_snapshot(entries: &[ProducerEntry]) -> Producers {
         let mut producers = Producers::default();
         for entry in entries {
             let state = ProducerState::from_entry(entry);
@@ -142,21 +144,7 @@ impl Producers {
             }
             producers.states.insert(entry.producer_id, Box::new(state));
         }
-        producers.expire(now_ms, expiration_ms);
         producers
-    }
-
-    /// Replaces the open transactions with those that a scan of the batches has found. Returns whether they differ.
-    pub(crate) fn prove(&mut self, open: &[ProducerEntry]) -> bool {
-        let scanned = Producers::from_snapshot(open, 0, i64::MAX);
-        self.states.values_mut().for_each(|state| state.set_transaction(-1));
-        for entry in open {
-            let state = self.states.entry(entry.producer_id);
-            let state = state.or_insert_with(|| Box::new(ProducerState::from_entry(entry)));
-            state.set_transaction(entry.current_txn_first_offset);
-        }
-        self.unproven_below = 0;
-        self.transactions.replace_open(scanned.transactions)
     }
 
     /// Notes that the producers can retry batches below the log end offset that this state does not contain.
@@ -183,7 +171,9 @@ impl Producers {
 
     /// Returns the number of producers and unfinished verifications.
     pub(crate) fn entry_count(&self) -> usize {
-        self.states.len() + self.verifications.as_ref().map_or(0, |verifications| verifications.count())
+        let verifications = self.verifications.as_ref().map_or(0, |verifications| verifications.count());
+        let attempting = self.attempts.iter().flat_map(|attempts| attempts.producer_ids());
+        self.states.len() + verifications + attempting.filter(|id| !self.has_state_or_guard(*id)).count()
     }
 
     /// Returns whether the state has a batch or a marker of the producer.
@@ -191,29 +181,37 @@ impl Producers {
         self.states.contains_key(&producer_id)
     }
 
-    /// Keeps the place of an unknown producer's oldest batch. Returns `None` for a known producer, and for an invalid sequence number.
-    pub(crate) fn note_attempt(&mut self, batch: &BatchHeader, leader_epoch: i32, now_ms: i64) -> Option<Attempt> {
-        let needs_place = batch.base_sequence >= 0 && !self.has_state(batch.producer_id);
-        needs_place.then(|| self.verifications.get_or_insert_default().note_attempt(batch, leader_epoch, now_ms))
+    /// Keeps the place of the producer's oldest missing batch. An unknown producer continues at 0.
+    pub(crate) fn note_attempt(&mut self, batch: &BatchHeader, leader_epoch: i32) -> Order {
+        let state = self.states.get(&batch.producer_id);
+        if batch.base_sequence < 0 || state.is_some_and(|state| state.has_passed(batch)) {
+            return Order::Certain;
+        }
+        let next = state.map_or(0, |state| state.next_sequence(batch.producer_epoch));
+        self.attempts.get_or_insert_default().note(batch, leader_epoch, batch.base_sequence == next)
     }
 
     /// Frees the place of the producer's oldest batch, if this is that batch.
-    pub(crate) fn forget_attempt(&mut self, batch: &BatchHeader) {
-        if self.verifications.as_ref().is_some_and(|it| it.is_first(batch)) {
-            self.end_verification(batch);
-        }
+    pub(crate) fn abandon_attempt(&mut self, batch: &BatchHeader) {
+        self.attempts.iter_mut().for_each(|attempts| attempts.abandon(batch));
     }
 
-    fn end_verification(&mut self, batch: &BatchHeader) {
+    fn end_waits(&mut self, producer_id: i64) {
         if let Some(verifications) = &mut self.verifications {
-            verifications.end(batch.producer_id);
-            // Only transactions need this memory again soon.
-            self.verifications.take_if(|it| it.count() == 0 && !batch.is_transactional());
+            verifications.end(producer_id);
+        }
+        if let Some(attempts) = &mut self.attempts {
+            attempts.end(producer_id);
+            self.attempts.take_if(|attempts| attempts.producer_ids().len() == 0);
         }
     }
 
-    /// Returns whether the producer has a state or an unfinished verification.
+    /// Returns whether the producer has a state, an unfinished verification or an attempt.
     pub(crate) fn has_entry(&self, producer_id: i64) -> bool {
+        self.has_state_or_guard(producer_id) || self.attempts.as_ref().is_some_and(|it| it.contains(producer_id))
+    }
+
+    fn has_state_or_guard(&self, producer_id: i64) -> bool {
         self.has_state(producer_id)
             || self.verifications.as_ref().is_some_and(|verifications| verifications.guard(producer_id).is_some())
     }
@@ -231,10 +229,10 @@ impl Producers {
     pub fn begin_verification(
         &mut self,
         write: TransactionalWrite,
-        now_ms: i64,
+        uptime_ms: i64,
     ) -> Result<Option<VerificationGuard>, ProducerError> {
         let is_open = self.is_open_in_epoch(write.producer_id, write.epoch)?;
-        Ok((!is_open).then(|| self.verifications.get_or_insert_default().begin(write, now_ms)))
+        Ok((!is_open).then(|| self.verifications.get_or_insert_default().begin(write, uptime_ms)))
     }
 
     /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned `guard`.
@@ -314,7 +312,7 @@ impl Producers {
         if !batch.has_producer_id() {
             return None;
         }
-        self.end_verification(batch);
+        self.end_waits(batch.producer_id);
         let state = self.states.entry(batch.producer_id).or_insert_with(|| Box::new(ProducerState::new(batch)));
         let Some(marker) = marker else {
             // Other control batches do not belong to a transaction.
@@ -345,12 +343,15 @@ impl Producers {
     }
 
     /// Removes producers that have not written for `expiration_ms` and have no open transaction. Returns their number.
-    pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
+    ///
+    /// The time counts from the first call after a producer's last batch or its load, so an append needs no clock.
+    pub fn expire(&mut self, uptime_ms: i64, expiration_ms: i64) -> usize {
         if let Some(verifications) = &mut self.verifications {
-            verifications.expire(now_ms, expiration_ms);
+            verifications.expire(uptime_ms, expiration_ms);
         }
+        self.attempts.iter_mut().for_each(|attempts| attempts.expire(uptime_ms, expiration_ms));
         let before = self.states.len();
-        self.states.retain(|_, state| !state.is_expired(now_ms, expiration_ms));
+        self.states.retain(|_, state| !state.expires(uptime_ms, expiration_ms));
         if self.states.is_empty() {
             self.states.shrink_to_fit();
         }

@@ -2,7 +2,7 @@
 
 use protocol::records::{BatchHeader, EndTxn, NO_SEQUENCE};
 
-use super::{EarlierBatches, LastRecord, ProducerError};
+use super::{EarlierBatches, LastRecord, ProducerError, is_sequence_after};
 use crate::files::producer_snapshot::ProducerEntry;
 
 /// Number of batches that are remembered to detect duplicates. A producer can have as many in flight.
@@ -51,6 +51,20 @@ impl RecordedBatch {
     }
 }
 
+/// The uptime in milliseconds at which a check first found an entry unchanged.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Idleness(i64);
+
+impl Idleness {
+    pub(super) const ACTIVE: Idleness = Idleness(i64::MAX);
+
+    /// Returns the time since the first call.
+    pub(super) fn measure_ms(&mut self, uptime_ms: i64) -> i64 {
+        self.0 = self.0.min(uptime_ms);
+        uptime_ms - self.0
+    }
+}
+
 /// The state of a producer.
 #[derive(Clone, Debug)]
 pub(super) struct ProducerState {
@@ -58,7 +72,9 @@ pub(super) struct ProducerState {
     /// Number of used elements in `batches`, from the oldest on.
     batches_len: u8,
     coordinator_epoch: i32,
+    /// Comes from the client, so it is only reported.
     last_timestamp: i64,
+    idleness: Idleness,
     /// -1 if there is no open transaction.
     transaction_first_offset: i64,
     batches: [RecordedBatch; BATCHES_MAX],
@@ -74,6 +90,7 @@ impl ProducerState {
             batches_len: 0,
             coordinator_epoch: -1,
             last_timestamp: batch.max_timestamp,
+            idleness: Idleness::ACTIVE,
             transaction_first_offset: -1,
             batches: Default::default(),
             earlier: None,
@@ -86,6 +103,7 @@ impl ProducerState {
             batches_len: 0,
             coordinator_epoch: entry.coordinator_epoch,
             last_timestamp: entry.timestamp,
+            idleness: Idleness::ACTIVE,
             transaction_first_offset: entry.current_txn_first_offset,
             batches: Default::default(),
             earlier: None,
@@ -124,13 +142,19 @@ impl ProducerState {
         (self.transaction_first_offset >= 0).then_some(self.transaction_first_offset)
     }
 
-    /// -1 means that there is no open transaction.
-    pub(super) fn set_transaction(&mut self, first_offset: i64) {
-        self.transaction_first_offset = first_offset;
+    pub(super) fn expires(&mut self, uptime_ms: i64, expiration_ms: i64) -> bool {
+        self.transaction().is_none() && self.idleness.measure_ms(uptime_ms) >= expiration_ms
     }
 
-    pub(super) fn is_expired(&self, now_ms: i64, expiration_ms: i64) -> bool {
-        self.transaction().is_none() && now_ms.saturating_sub(self.last_timestamp) >= expiration_ms
+    /// A new epoch starts at 0, which follows both -1 and the largest number.
+    pub(super) fn next_sequence(&self, epoch: i16) -> i32 {
+        if epoch == self.epoch { self.last_sequence().wrapping_add(1) & i32::MAX } else { 0 }
+    }
+
+    /// Whether the batch has an older epoch, or begins before the next sequence number.
+    pub(super) fn has_passed(&self, batch: &BatchHeader) -> bool {
+        let next = self.next_sequence(batch.producer_epoch);
+        batch.producer_epoch < self.epoch || is_sequence_after(next, batch.base_sequence)
     }
 
     /// Returns the earlier batch with the same epoch and sequence numbers.
@@ -171,12 +195,10 @@ impl ProducerState {
 
     /// Checks that the sequence continues, or starts at 0 in a new epoch.
     fn check_sequence(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
-        let last = if batch.producer_epoch == self.epoch { self.last_sequence() } else { NO_SEQUENCE };
-        // 0 follows both -1 and the largest number.
-        let expected = last.wrapping_add(1) & i32::MAX;
-        if batch.base_sequence == expected {
+        if batch.base_sequence == self.next_sequence(batch.producer_epoch) {
             return Ok(());
         }
+        let last = if batch.producer_epoch == self.epoch { self.last_sequence() } else { NO_SEQUENCE };
         let BatchHeader { producer_id, base_sequence: sequence, .. } = *batch;
         Err(ProducerError::OutOfOrderSequence { producer_id, sequence, last })
     }
@@ -207,6 +229,7 @@ impl ProducerState {
     pub(super) fn record(&mut self, batch: &BatchHeader) -> bool {
         self.enter_epoch(batch.producer_epoch);
         self.last_timestamp = batch.max_timestamp;
+        self.idleness = Idleness::ACTIVE;
         self.push(RecordedBatch::of(batch));
         let begins = batch.is_transactional() && self.transaction().is_none();
         if begins {
@@ -220,6 +243,7 @@ impl ProducerState {
         self.enter_epoch(batch.producer_epoch);
         self.coordinator_epoch = marker.coordinator_epoch;
         self.last_timestamp = batch.max_timestamp;
+        self.idleness = Idleness::ACTIVE;
         let ended = self.transaction();
         self.transaction_first_offset = -1;
         ended

@@ -1,6 +1,7 @@
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, read_end_txn};
 
+use super::Order::{Certain, Doubtful};
 use super::*;
 
 const DAY_MS: i64 = 86_400_000;
@@ -109,13 +110,20 @@ fn sequences_wrap_around() {
 }
 
 #[test]
+fn a_producer_expires_by_the_brokers_clock_after_its_last_batch_or_its_load() {
+    let appended = after([batch(0, 0, 1, 0)]);
+    for mut producers in [Producers::from_snapshot(&appended.to_snapshot()), appended] {
+        assert_eq!(producers.expire(5 * DAY_MS, DAY_MS), 0);
+        producers.record(&BatchHeader { max_timestamp: i64::MAX, ..batch(0, 1, 1, 1).header() }, None);
+        assert_eq!([6 * DAY_MS, 7 * DAY_MS - 1, 7 * DAY_MS].map(|at| producers.expire(at, DAY_MS)), [0, 0, 1]);
+        assert_eq!(producers.entry_count(), 0);
+    }
+}
+
+#[test]
 fn producers_with_an_open_transaction_do_not_expire() {
-    let mut producers = after([batch(0, 0, 1, 0)]);
-    assert_eq!(producers.expire(1_000 + DAY_MS - 1, DAY_MS), 0);
-    assert_eq!(producers.expire(1_000 + DAY_MS, DAY_MS), 1);
-    assert_eq!(producers.entry_count(), 0);
     let mut producers = after([batch(0, 0, 1, 0).transactional()]);
-    assert_eq!(producers.expire(i64::MAX, DAY_MS), 0);
+    assert_eq!([0, i64::MAX].map(|at| producers.expire(at, DAY_MS)), [0, 0]);
 }
 
 #[test]
@@ -165,7 +173,7 @@ fn replaying_kafkas_log_gives_kafkas_snapshot_and_transaction_index() {
     let mut producers = Producers::default();
     assert_eq!(replay(&mut producers, FIRST), []);
     assert_eq!(producer_snapshot::encode(producers.to_snapshot(), None), AT_4);
-    let mut loaded = Producers::from_snapshot(&producer_snapshot::decode(AT_4).unwrap(), 0, DAY_MS);
+    let mut loaded = Producers::from_snapshot(&producer_snapshot::decode(AT_4).unwrap());
     for producers in [&mut producers, &mut loaded] {
         assert_eq!(transaction_index::encode(&replay(producers, SECOND)), ABORTED);
         assert_eq!(producer_snapshot::encode(producers.to_snapshot(), None), AT_9);
@@ -176,7 +184,7 @@ fn replaying_kafkas_log_gives_kafkas_snapshot_and_transaction_index() {
 
 #[test]
 fn the_state_of_a_producer_is_small() {
-    assert!(size_of::<ProducerState>() <= 152, "{}", size_of::<ProducerState>());
+    assert!(size_of::<ProducerState>() <= 160, "{}", size_of::<ProducerState>());
     assert!(size_of::<Producers>() <= 112, "{}", size_of::<Producers>());
 }
 
@@ -251,40 +259,64 @@ fn an_unused_guard_expires() {
     assert_eq!(check_verified(&producers, 0, 0, guard), ErrorCode::InvalidTxnState);
 }
 
-/// Each attempt has a leader epoch, a producer epoch and a sequence number.
-fn attempts<const N: usize>(sent: [(i32, i16, i32); N]) -> [Attempt; N] {
-    let mut producers = Producers::default();
-    sent.map(|(leader, epoch, sequence)| {
-        producers.note_attempt(&batch(epoch, sequence, 1, 0).header(), leader, 0).unwrap()
-    })
+fn attempts<const N: usize>(producers: &mut Producers, sequences: [i32; N]) -> [Order; N] {
+    sequences.map(|sequence| producers.note_attempt(&batch(0, sequence, 1, 0).header(), 0))
+}
+
+#[test]
+fn only_a_repetition_of_the_oldest_batch_proves_a_gap() {
+    for mut producers in [Producers::default(), after([batch(0, 0, 1, 0)])] {
+        assert_eq!(attempts(&mut producers, [6, 5, 6, 6, 5]), [Doubtful, Doubtful, Doubtful, Doubtful, Certain]);
+        assert_eq!(producers.entry_count(), 1);
+    }
+}
+
+#[test]
+fn a_failed_batch_holds_back_the_later_ones_but_a_failed_duplicate_does_not() {
+    assert_eq!(attempts(&mut after([batch(0, 0, 1, 0)]), [1, 2, 2]), [Certain, Doubtful, Doubtful]);
+    assert_eq!(attempts(&mut after([batch(0, 0, 1, 0)]), [0, 2, 2]), [Certain, Doubtful, Certain]);
 }
 
 #[test]
 fn a_repeated_batch_is_the_oldest_only_within_a_leader_epoch_and_a_producer_epoch() {
-    assert_eq!(attempts([(0, 0, 5), (0, 0, 5)]), [Attempt::Doubtful, Attempt::Oldest]);
-    assert_eq!(attempts([(0, 0, 5), (2, 0, 5), (2, 1, 5)]), [Attempt::Doubtful; 3]);
+    let mut producers = Producers::default();
+    for (leader_epoch, epoch) in [(0, 0), (2, 0), (2, 1)] {
+        assert_eq!(producers.note_attempt(&batch(epoch, 5, 1, 0).header(), leader_epoch), Doubtful);
+    }
 }
 
 #[test]
 fn the_sequence_number_0_does_not_overtake_the_largest_one() {
-    assert_eq!(attempts([(0, 0, i32::MAX), (0, 0, 0)]), [Attempt::Doubtful, Attempt::Overtaking]);
+    assert_eq!(attempts(&mut Producers::default(), [i32::MAX, 0]), [Doubtful; 2]);
 }
 
 #[test]
-fn the_first_append_frees_the_place_of_its_batch() {
-    let (mut producers, first) = (Producers::default(), batch(0, 0, 1, 0).header());
-    producers.note_attempt(&first, 0, 0);
-    producers.record(&first, None);
-    assert!(producers.verifications.is_none());
+fn an_append_or_the_expiry_frees_the_place_of_a_batch() {
+    let mut producers = Producers::default();
+    attempts(&mut producers, [0]);
+    for (uptime_ms, is_kept) in [(0, true), (1_000, true), (DAY_MS, false)] {
+        producers.expire(uptime_ms, 1);
+        assert_eq!(producers.has_entry(7), is_kept);
+    }
+    attempts(&mut producers, [0]);
+    producers.record(&batch(0, 0, 1, 0).header(), None);
+    assert!(producers.attempts.is_none());
 }
 
 #[test]
 fn only_the_oldest_batch_gives_up_its_place() {
-    let (mut producers, first, second) =
-        (Producers::default(), batch(0, i32::MAX, 1, 0).header(), batch(0, 0, 1, 0).header());
-    producers.note_attempt(&first, 0, 0);
-    producers.forget_attempt(&second);
-    assert!(producers.check(&second, None, Origin::Client).is_err());
-    producers.forget_attempt(&first);
-    assert_eq!(producers.check(&second, None, Origin::Client), Ok(Admission::New));
+    let mut producers = Producers::default();
+    attempts(&mut producers, [0]);
+    for (abandoned, order) in [(1, Doubtful), (0, Certain)] {
+        producers.abandon_attempt(&batch(0, abandoned, 1, 0).header());
+        assert_eq!(attempts(&mut producers, [1]), [order]);
+    }
+}
+
+#[test]
+fn the_next_batch_does_not_overtake_the_parts_of_a_split_batch() {
+    let (mut producers, large) = (Producers::default(), batch(0, 0, 4, 0).header());
+    producers.note_attempt(&large, 0);
+    producers.abandon_attempt(&large);
+    assert_eq!(attempts(&mut producers, [4, 0]), [Doubtful, Certain]);
 }

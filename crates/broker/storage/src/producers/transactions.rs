@@ -24,11 +24,6 @@ impl Transactions {
         self.open.first_key_value().map_or(marker_offset + 1, |(first_offset, _)| *first_offset)
     }
 
-    /// Takes the open transactions of `other`, and returns whether they differ.
-    pub(super) fn replace_open(&mut self, other: Transactions) -> bool {
-        std::mem::replace(&mut self.open, other.open) != self.open
-    }
-
     pub(super) fn oldest_producer_id(&self) -> Option<i64> {
         self.open.values().next().copied()
     }

@@ -2,8 +2,6 @@
 //!
 //! The transaction can end while the confirmation travels. An append after its marker would open a transaction that never ends. The marker
 //! therefore invalidates the guard that the append needs.
-//!
-//! An entry also keeps the place of an unknown producer's oldest batch until its append, with or without a transaction.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,24 +35,11 @@ pub struct TransactionalWrite {
     pub is_v2: bool,
 }
 
-/// What a leader knows about the order of an unknown producer's batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Attempt {
-    /// The batch has the sequence number 0, or repeats the oldest batch. A producer's retries start with its oldest batch.
-    Oldest,
-    /// The batch is the oldest so far. Either the log has forgotten the producer, or an earlier batch went to another leader.
-    Doubtful,
-    /// The leader has received an earlier batch, and has not appended it.
-    Overtaking,
-}
-
 #[derive(Clone, Debug)]
 struct Verification {
     guard: VerificationGuard,
     /// The write with the lowest sequence number in the newest epoch.
     first: TransactionalWrite,
-    /// The leader epoch of the last attempt.
-    leader_epoch: Option<i32>,
     started_ms: i64,
 }
 
@@ -69,34 +54,13 @@ impl TransactionalWrite {
 pub(super) struct Verifications(BTreeMap<i64, Verification>);
 
 impl Verifications {
-    pub(super) fn begin(&mut self, write: TransactionalWrite, now_ms: i64) -> VerificationGuard {
-        let Verification { guard, first, .. } = self.entry(write, now_ms);
+    pub(super) fn begin(&mut self, write: TransactionalWrite, uptime_ms: i64) -> VerificationGuard {
+        let new = || Verification { guard: VerificationGuard::unique(), first: write, started_ms: uptime_ms };
+        let Verification { guard, first, .. } = self.0.entry(write.producer_id).or_insert_with(new);
         if write.displaces(first) {
             *first = write;
         }
         *guard
-    }
-
-    pub(super) fn note_attempt(&mut self, batch: &BatchHeader, leader_epoch: i32, now_ms: i64) -> Attempt {
-        let BatchHeader { producer_id, producer_epoch: epoch, base_sequence: sequence, .. } = *batch;
-        let write = TransactionalWrite { producer_id, epoch, sequence, is_v2: false };
-        let entry = self.entry(write, now_ms);
-        // Since an attempt in another leader epoch, the producer can have sent any batch to another leader.
-        if entry.leader_epoch.replace(leader_epoch) != Some(leader_epoch) || write.displaces(&entry.first) {
-            entry.first = write;
-            return if sequence == 0 { Attempt::Oldest } else { Attempt::Doubtful };
-        }
-        if sequence == entry.first.sequence { Attempt::Oldest } else { Attempt::Overtaking }
-    }
-
-    fn entry(&mut self, first: TransactionalWrite, started_ms: i64) -> &mut Verification {
-        let new = || Verification { guard: VerificationGuard::unique(), first, leader_epoch: None, started_ms };
-        self.0.entry(first.producer_id).or_insert_with(new)
-    }
-
-    pub(super) fn is_first(&self, batch: &BatchHeader) -> bool {
-        let first = self.0.get(&batch.producer_id).map(|it| (it.first.epoch, it.first.sequence));
-        first == Some((batch.producer_epoch, batch.base_sequence))
     }
 
     pub(super) fn count(&self) -> usize {
@@ -129,7 +93,7 @@ impl Verifications {
         self.0.remove(&producer_id);
     }
 
-    pub(super) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
-        self.0.retain(|_, verification| now_ms.saturating_sub(verification.started_ms) < expiration_ms);
+    pub(super) fn expire(&mut self, uptime_ms: i64, expiration_ms: i64) {
+        self.0.retain(|_, verification| uptime_ms.saturating_sub(verification.started_ms) < expiration_ms);
     }
 }

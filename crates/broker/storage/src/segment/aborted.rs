@@ -102,8 +102,7 @@ impl Segment {
         is_changed
     }
 
-    /// Stops using the index and writing its proof, because it receives entries from an unproven producer state. A stored proof stays
-    /// right, because it does not cover later batches.
+    /// Stops using the index and writing its proof.
     pub(crate) fn doubt_index(&self) {
         self.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
     }

@@ -24,14 +24,12 @@ pub(crate) struct MarkerScan {
     /// The transactions that were aborted, sorted by last offset.
     pub(crate) aborted: Vec<AbortedTransaction>,
     pub(crate) last_batch: Option<LastBatch>,
-    /// Whether one of the batches belongs to a transaction.
-    pub(crate) has_transactions: bool,
 }
 
 impl MarkerScan {
     /// Starts at an offset at which these transactions are open.
     pub(crate) fn after(open: &[ProducerEntry]) -> MarkerScan {
-        MarkerScan { producers: Producers::from_snapshot(open, 0, i64::MAX), ..MarkerScan::default() }
+        MarkerScan { producers: Producers::from_snapshot(open), ..MarkerScan::default() }
     }
 
     /// Returns the offset below which the scan knows the outcome of each of its records.
@@ -51,17 +49,16 @@ impl MarkerScan {
     /// Adds the batch at a position of its segment.
     pub(crate) fn add(&mut self, position: u64, header: &BatchHeader, marker: Option<EndTxn>) {
         if header.is_transactional() || header.is_control() {
-            self.has_transactions |= header.is_transactional();
             self.aborted.extend(self.producers.record(header, marker));
             self.producers.high_watermark_moved(i64::MAX);
         }
         self.last_batch = Some(LastBatch::at(position, header));
     }
 
-    /// Forgets the producers without an open transaction, and the aborted transactions that end below an offset.
-    pub(crate) fn forget_ended(&mut self, offset: i64) {
+    /// Forgets the producers without an open transaction, and the aborted transactions.
+    pub(crate) fn forget_ended(&mut self) {
         self.producers.expire(i64::MAX, 0);
-        self.aborted.retain(|entry| entry.last_offset >= offset);
+        self.aborted.clear();
     }
 
     /// Returns whether a damaged batch can be the marker of an open transaction.
@@ -106,18 +103,14 @@ impl Segment {
         Ok(position)
     }
 
-    /// Returns the transactions that are open at the base offset, if an earlier scan or a stamped producer snapshot shows them. Can block on
+    /// Returns the transactions that are open at the base offset, if an earlier scan or a producer snapshot shows them. Can block on
     /// disk I/O.
     pub(crate) fn open_at_start(&self) -> Option<OpenTransactions> {
-        let state = self.state.read();
-        if state.open_at_start.is_some() || state.has_unstamped_snapshot {
-            return state.open_at_start.clone();
+        if let Some(open) = &self.state.read().open_at_start {
+            return Some(open.clone());
         }
-        drop(state);
-        let (entries, is_stamped) = self.partition_dir.load_snapshot(self.base_offset)?;
-        let mut state = self.state.write();
-        state.has_unstamped_snapshot = !is_stamped;
-        is_stamped.then(|| state.open_at_start.get_or_insert(only_open(entries)).clone())
+        let open = only_open(self.partition_dir.load_snapshot(self.base_offset)?);
+        Some(self.state.write().open_at_start.get_or_insert(open).clone())
     }
 
     /// Stores the result of a scan that has reached this segment.

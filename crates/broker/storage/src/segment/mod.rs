@@ -84,13 +84,12 @@ impl PartitionDir {
         self.path.join(names::of_offset(base_offset, suffix))
     }
 
-    /// Returns the producer snapshot at an offset, unless it is missing, unreadable or from another partition. Also returns whether a stamp
-    /// proves that it follows from the batches of this partition.
-    pub(crate) fn load_snapshot(&self, offset: i64) -> Option<(Vec<ProducerEntry>, bool)> {
+    /// Returns the producer snapshot at an offset, unless it is missing, unreadable or from another partition.
+    pub(crate) fn load_snapshot(&self, offset: i64) -> Option<Vec<ProducerEntry>> {
         let bytes = load_whole(&*self.disk, &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
         let (entries, stamp) = producer_snapshot::decode_stamped(&bytes).ok()?;
         let is_own = stamp.zip(self.snapshot_stamp()).map(|(stored, own)| stored == own);
-        (is_own != Some(false)).then_some((entries, is_own.is_some()))
+        (is_own != Some(false)).then_some(entries)
     }
 
     /// Flushes a file whose content a later start can trust.
@@ -178,8 +177,6 @@ struct State {
     last_batch: Option<LastBatch>,
     /// `None` if not known yet.
     open_at_start: Option<OpenTransactions>,
-    /// The snapshot at the base offset has no stamp, so reads need not load it again.
-    has_unstamped_snapshot: bool,
     log_file: Option<Arc<dyn File>>,
     /// End of the last eviction from the page cache.
     evicted_bytes: u64,
@@ -203,7 +200,6 @@ impl State {
             transactions: TransactionIndex::empty(),
             last_batch: None,
             open_at_start: None,
-            has_unstamped_snapshot: false,
             log_file: None,
             evicted_bytes: 0,
             unchecked: Unchecked::below(size),

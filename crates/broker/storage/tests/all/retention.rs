@@ -261,6 +261,50 @@ fn a_producer_can_continue_after_all_its_records_have_expired_and_after_a_power_
 }
 
 #[sim::test]
+fn the_retries_of_a_backfill_are_recognized_after_retention_and_a_power_failure() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(HOUR_MS));
+    let produce = |sequence| {
+        let builder = BatchBuilder::new(0, Compression::None).producer(9, 0, sequence);
+        builder.append(NOW_MS - 48 * HOUR_MS, None, None, &[]).build()
+    };
+    for sequence in 0..5 {
+        append(&log, produce(sequence));
+    }
+    dir.checkpoint().unwrap();
+    dir.apply_retention().unwrap();
+    assert_eq!(bounds(&log), (5, 5));
+    machine.disk.lose_power(&SeededRandom::new(1));
+    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    assert!(log.append(produce(4), info()).unwrap().duplicate);
+    let find = |sequence| log.find_late_retry(&header(&produce(sequence)), info().leader_epoch).unwrap();
+    let found = [0, 3, 6].map(|sequence| find(sequence).map(|it| (it.base_offset, it.last_offset)));
+    assert_eq!(found, [Some((-1, 4)), Some((-1, 4)), None]);
+}
+
+#[sim::test]
+fn retention_restores_the_snapshot_that_replaces_its_segments() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(HOUR_MS));
+    let batch = |producer_id, timestamp| {
+        let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, 0);
+        builder.append(timestamp, None, Some(&[1; 1_000]), &[]).build()
+    };
+    for producer_id in 0..40 {
+        append(&log, batch(producer_id, NOW_MS - 48 * HOUR_MS));
+    }
+    append(&log, batch(40, NOW_MS));
+    dir.checkpoint().unwrap();
+    // A crash can lose them, because they are not flushed.
+    machine.files(".snapshot").iter().for_each(|name| machine.disk.remove_file(&log.dir().join(name)).unwrap());
+    dir.apply_retention().unwrap();
+    assert!(log.log_start_offset() > 0);
+    machine.disk.lose_power(&SeededRandom::new(1));
+    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    assert_eq!(log.producer_count(), 41);
+}
+
+#[sim::test]
 fn clients_can_delete_records_up_to_the_high_watermark_except_in_compacted_topics() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());

@@ -1,22 +1,19 @@
 //! Aborted records stay hidden, whatever happens to the files beside the log. Each value says whether its transaction commits.
 
-use std::fmt::Debug;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, end_txn_marker};
-use storage::files::producer_snapshot::{self, ProducerEntry};
+use storage::files::producer_snapshot;
 use storage::files::transaction_index::ENTRY_BYTES;
 use storage::files::transaction_proof::{self, TransactionProof};
 use storage::files::{Stamp, load_whole, names, store_whole};
 use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
-use tracing::field::Field;
-use tracing::{Event, Metadata, Subscriber, span};
 
 use crate::compaction_support;
 use crate::compaction_support::{RunningLog, file_names, read_records, settings};
@@ -209,24 +206,21 @@ fn the_files_of_another_partition_expose_no_record() {
     }
 }
 
-type Change = fn(&mut Vec<ProducerEntry>);
-
 /// Leaves the files as Apache Kafka writes them, with changed producer snapshots.
-fn remove_stamps(disk: &SimDisk, change: Change) {
+fn remove_stamps(disk: &SimDisk) {
     damage_all(disk, names::TRANSACTION_PROOF, remove);
     for path in files(disk, names::PRODUCER_SNAPSHOT) {
-        let mut entries = producer_snapshot::decode(&load(disk, &path)).expect("it is intact");
-        change(&mut entries);
+        let entries = producer_snapshot::decode(&load(disk, &path)).expect("it is intact");
         producer_snapshot::store(disk, &path, entries).expect("the disk works");
     }
 }
 
 #[test]
-fn old_snapshots_that_kafka_wrote_for_another_partition_expose_no_record() {
+fn the_snapshots_of_kafka_give_the_same_indexes() {
     scheduled(|disk| {
         fill_and_close(disk);
         let intact = indexes(disk);
-        remove_stamps(disk, Vec::clear);
+        remove_stamps(disk);
         damage_all(disk, names::TRANSACTION_INDEX, remove);
         let running = start(disk);
         // The later indexes are rebuilt first, so that no earlier scan knows their open transactions.
@@ -247,39 +241,22 @@ fn append_plain_records(running: &RunningLog) {
     (0..20).for_each(|_| running.append(&mut Default::default(), Compression::None, &rows));
 }
 
-/// Stops the log, and starts it with changed snapshots that have no stamp.
-fn restart_unstamped(disk: &SimDisk, running: RunningLog, closes: bool, change: Change) -> RunningLog {
+/// Stops the log, and starts it with snapshots that have no stamp.
+fn restart_unstamped(disk: &SimDisk, running: RunningLog, closes: bool) -> RunningLog {
     append_plain_records(&running);
     if closes { running.dir.close() } else { running.dir.checkpoint() }.expect("the disk works");
     disk.kill();
     drop(running);
-    remove_stamps(disk, change);
+    remove_stamps(disk);
     start(disk)
 }
-
-fn restart(disk: &SimDisk, running: RunningLog, closes: bool) -> RunningLog {
-    if closes {
-        running.dir.close().expect("the disk works");
-    }
-    disk.kill();
-    drop(running);
-    start(disk)
-}
-
-const WITHOUT_TRANSACTIONS: [Change; 2] =
-    [Vec::clear, |entries| entries.iter_mut().for_each(|entry| entry.current_txn_first_offset = -1)];
 
 #[test]
-fn a_transaction_that_a_snapshot_lacks_ends_the_reads_and_then_holds_the_last_stable_offset() {
-    for (change, closes) in WITHOUT_TRANSACTIONS.into_iter().flat_map(|it| [(it, false), (it, true)]) {
+fn a_snapshot_of_kafka_keeps_its_open_transaction() {
+    for closes in [false, true] {
         scheduled(move |disk| {
-            let running = restart_unstamped(disk, start_with_open_transaction(disk), closes, change);
-            assert_eq!(fetch(&running.log, 0, 1_000).unwrap(), (vec![0], 1));
-            wait_until("the transaction is found", || running.log.last_stable_offset() == 1);
-            // The next start needs no scan.
-            running.dir.checkpoint().unwrap();
-            let running = restart(disk, running, closes);
-            assert_eq!(running.log.oldest_open_transaction().map(|open| open.producer_id), Some(3));
+            let running = restart_unstamped(disk, start_with_open_transaction(disk), closes);
+            assert_eq!(running.log.last_stable_offset(), 1);
             append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
             assert_eq!(fetch(&running.log, 1, 1).unwrap(), (vec![], 2));
         });
@@ -287,166 +264,14 @@ fn a_transaction_that_a_snapshot_lacks_ends_the_reads_and_then_holds_the_last_st
 }
 
 #[test]
-fn the_abort_of_a_transaction_that_a_snapshot_lacks_exposes_no_record() {
-    type Step = fn(&SimDisk, RunningLog) -> RunningLog;
-    let steps: [Step; 5] = [
-        |_, running| running,
-        |disk, running| restart(disk, running, true),
-        |disk, running| restart(disk, running, false),
-        |disk, running| {
-            append_plain_records(&running);
-            running.dir.checkpoint().unwrap();
-            restart(disk, running, false)
-        },
-        |_, running| {
-            let end = running.log.log_end_offset();
-            running.dir.checkpoint().unwrap();
-            append_plain_records(&running);
-            truncate(&running.log, end).unwrap();
-            running
-        },
-    ];
-    for (number, step) in steps.into_iter().enumerate() {
-        scheduled(move |disk| {
-            let running = restart_unstamped(disk, start_with_open_transaction(disk), true, Vec::clear);
-            append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
-            let mut running = step(disk, running);
-            for _ in 0..2 {
-                assert_eq!(fetch(&running.log, 1, 1).unwrap(), (vec![], 2), "step {number}");
-                wait_until_proven(disk, &running);
-                aborted::check_hidden_records(&running.log, &format!("step {number}"));
-                running = restart(disk, running, true);
-            }
-        });
-    }
-}
-
-/// Reads and stores snapshots until the newest one has a stamp.
-fn wait_until_proven(disk: &SimDisk, running: &RunningLog) {
-    wait_until("the newest snapshot has a stamp", || {
-        fetch(&running.log, 1, 1).expect("the disk works");
-        running.dir.checkpoint().expect("the disk works");
-        is_newest_snapshot_stamped(disk)
-    });
-}
-
-fn is_newest_snapshot_stamped(disk: &SimDisk) -> bool {
-    let bytes = load(disk, files(disk, names::PRODUCER_SNAPSHOT).last().expect("there is a snapshot"));
-    bytes != producer_snapshot::encode(producer_snapshot::decode(&bytes).unwrap_or_default(), None)
-}
-
-#[test]
-fn a_transaction_that_only_a_snapshot_has_blocks_and_hides_no_committed_record() {
-    for aborts_next in [false, true] {
-        scheduled(move |disk| {
-            let running = start(disk);
-            fill(&running.log, 0..ROUNDS);
-            let running = restart_unstamped(disk, running, true, |entries| entries[0].current_txn_first_offset = 0);
-            if aborts_next {
-                append(&running.log, end_txn_marker(NOW_MS, 1, 0, false, 0));
-            }
-            wait_until("all records are stable", || running.log.last_stable_offset() == running.log.log_end_offset());
-            assert_eq!(fetch(&running.log, 0, 1).unwrap(), (vec![0], 1));
-            wait_until_proven(disk, &running);
-            aborted::check_hidden_records(&running.log, "with a proof");
-            aborted::check_hidden_records(&restart(disk, running, true).log, "after a start");
-        });
-    }
-}
-
-#[test]
-fn compaction_stops_at_a_transaction_that_a_snapshot_lacks() {
+fn a_snapshot_of_kafka_spares_a_rebuild_the_earlier_segments() {
     scheduled(|disk| {
+        fill_and_close(disk);
+        remove_stamps(disk);
+        disk.fail_reads(files(disk, names::LOG)[0].to_str().unwrap(), ErrorKind::Other);
         let running = start(disk);
-        running.append(&mut Default::default(), Compression::None, &[("key".to_owned(), Some("committed".to_owned()))]);
-        let builder = BatchBuilder::new(0, Compression::None).producer(3, 0, 0).transactional();
-        append(&running.log, builder.append(NOW_MS, Some(b"key"), Some(b"aborted"), &[]).build());
-        let running = restart_unstamped(disk, running, true, Vec::clear);
-        running.clean_all();
-        append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
-        assert!(!running.clean_all().is_empty());
-        let values = read_records(&running.log).into_iter().filter(|(_, key, _)| key == "key");
-        assert_eq!(values.map(|(.., value)| value).collect::<Vec<_>>(), [Some("committed".to_owned())]);
-    });
-}
-
-#[test]
-fn a_start_ignores_a_snapshot_whose_newest_batch_differs_from_the_log() {
-    let changes: [Change; 3] = [
-        |all| all.iter_mut().for_each(|entry| entry.producer_id += 10),
-        |all| all.iter_mut().for_each(|entry| entry.last_sequence += 1),
-        |all| all.iter_mut().for_each(|entry| entry.epoch += 1),
-    ];
-    for change in changes {
-        scheduled(move |disk| {
-            let running = start_with_open_transaction(disk);
-            let producers = running.log.producers();
-            assert_eq!(restart_unstamped(disk, running, true, change).log.producers(), producers);
-        });
-    }
-}
-
-#[test]
-fn a_log_without_transactions_is_proven_only_after_its_readers_have_scanned_as_much() {
-    scheduled(|disk| {
-        let running = restart_unstamped(disk, start(disk), true, |_| {});
         fetch(&running.log, running.log.log_end_offset() - 1, 1).unwrap();
-        // The simulated time passes only when the other threads are idle.
-        host::threads::sleep(std::time::Duration::from_secs(1));
-        assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
-        (0..20).for_each(|batch| drop(fetch(&running.log, batch * 100, 1).unwrap()));
-        wait_until("a segment has a proof", || !files(disk, names::TRANSACTION_PROOF).is_empty());
-    });
-}
-
-#[test]
-fn a_lookup_for_monitoring_starts_no_proof() {
-    scheduled(|disk| {
-        fill_and_close(disk);
-        remove_stamps(disk, |_| {});
-        let running = start(disk);
-        running.log.next_message(1).unwrap();
-        host::threads::sleep(std::time::Duration::from_secs(1));
-        assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
-    });
-}
-
-#[test]
-fn a_proof_stamps_the_snapshots_on_its_way_so_that_a_restart_keeps_its_progress() {
-    scheduled(|disk| {
-        fill_and_close(disk);
-        let mut paths = files(disk, names::PRODUCER_SNAPSHOT);
-        paths.pop();
-        let snapshots = || paths.iter().map(|path| load(disk, path)).collect::<Vec<_>>();
-        let stamped = snapshots();
-        remove_stamps(disk, |_| {});
-        assert_ne!(snapshots(), stamped);
-        let running = start(disk);
-        fetch(&running.log, 0, 1).unwrap();
-        wait_until("the snapshots of the segments have stamps", || snapshots() == stamped);
-    });
-}
-
-#[test]
-fn a_log_with_a_blocked_last_stable_offset_interrupts_the_proof_of_another() {
-    scheduled(|disk| {
-        let running = start(disk);
-        let other = |running: &RunningLog| running.dir.lead_log(&id("t", 1), compaction_support::compacted()).unwrap();
-        fill(&running.log, 0..ROUNDS);
-        fill(&other(&running), 0..1);
-        let (path, mut entries) = (other(&running).dir().to_owned(), other(&running).producers());
-        running.dir.close().unwrap();
-        remove_stamps(disk, |_| {});
-        entries[0].current_txn_first_offset = 0;
-        producer_snapshot::store(disk, &path.join(names::of_offset(4, names::PRODUCER_SNAPSHOT)), entries).unwrap();
-        let running = start(disk);
-        let (blocked, hold) = (other(&running), disk.hold_writes(names::TRANSACTION_PROOF));
-        fetch(&running.log, 0, 1).unwrap();
-        wait_until("the first proof is under way", || hold.is_reached());
-        assert_eq!(blocked.last_stable_offset(), 0);
-        drop(hold);
-        wait_until("all records are stable", || blocked.last_stable_offset() == 4);
-        assert_eq!(files(disk, names::TRANSACTION_PROOF).len(), 1);
+        wait_until("the last segment has a proof", || files(disk, names::TRANSACTION_PROOF).len() == 1);
     });
 }
 
@@ -454,27 +279,11 @@ fn a_log_with_a_blocked_last_stable_offset_interrupts_the_proof_of_another() {
 fn a_cleaner_that_stops_cancels_its_proof() {
     scheduled(|disk| {
         fill_and_close(disk);
-        remove_stamps(disk, |_| {});
+        remove_stamps(disk);
         let running = start(disk);
         running.cleaner.stop();
         assert!(running.cleaner.clean_filthiest().is_none());
         assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
-    });
-}
-
-#[test]
-fn a_read_that_must_scan_is_cold_although_its_batches_are_in_memory() {
-    scheduled(|disk| {
-        let running = restart_unstamped(disk, start(disk), true, |_| {});
-        let first = running.log.log_end_offset();
-        fill(&running.log, 0..1);
-        running.dir.checkpoint().unwrap();
-        running.dir.checkpoint().unwrap();
-        fill(&running.log, 1..2);
-        assert!(!running.log.is_cold(first));
-        // The producer state now comes from the snapshot of the checkpoint, which has no stamp.
-        truncate(&running.log, first + 4).unwrap();
-        assert!(running.log.is_cold(first));
     });
 }
 
@@ -486,7 +295,7 @@ fn kafkas_own_snapshots_keep_their_producers_and_neither_a_start_nor_new_records
         append_plain_records(&running);
         let (producers, end) = (running.log.producers(), running.log.log_end_offset());
         running.dir.close().unwrap();
-        remove_stamps(disk, |_| {});
+        remove_stamps(disk);
         disk.fail_reads(files(disk, names::LOG)[0].to_str().unwrap(), ErrorKind::Other);
         let running = start(disk);
         assert_eq!(running.log.producers(), producers);
@@ -631,7 +440,7 @@ fn end_and_expire(running: &RunningLog) {
     append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
     running.append(&mut Default::default(), Compression::None, &[("deleted".to_owned(), None)]);
     // Compaction keeps the last batch of a known producer.
-    running.log.expire_producers(NOW_MS + 10, 1);
+    running.log.expire_producers(0, 0);
     for step in 1..5 {
         fill(&running.log, step * ROUNDS..(step + 1) * ROUNDS);
         running.dir.checkpoint().expect("the disk works");
@@ -703,7 +512,7 @@ fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
             let outdated = producer_snapshot::encode(vec![open], Some(Stamp::of(&id("t", 0))));
             end_and_expire(&running);
             running.dir.close().unwrap();
-            remove_stamps(disk, |_| {});
+            remove_stamps(disk);
             let (compacted, newer) = snapshots_around_last_segment(disk);
             compacted.iter().for_each(|path| store_whole(disk, path, &outdated).unwrap());
             if is_newest_too {
@@ -713,82 +522,9 @@ fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
                 remove_first_segment(disk);
             }
             let running = start(disk);
-            if !is_newest_too {
-                wait_until_proven(disk, &running);
-            }
-            wait_until("all records are stable", || running.log.last_stable_offset() == running.log.log_end_offset());
+            assert_eq!(running.log.last_stable_offset(), running.log.log_end_offset());
         });
     }
-}
-
-fn append_to_transaction(log: &Arc<Log>, producer_id: i64, sequence: i32) {
-    let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, sequence).transactional();
-    append(log, builder.append(NOW_MS, Some(b"open"), Some(b"aborted"), &[]).build());
-}
-
-#[test]
-fn the_snapshot_of_the_last_segment_stays_proven_after_compaction_has_removed_a_first_batch() {
-    scheduled(|disk| {
-        let running = start_with_open_transaction(disk);
-        append_to_transaction(&running.log, 3, 1);
-        append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
-        running.clean_all();
-        running.dir.close().unwrap();
-        snapshots_around_last_segment(disk).1[1..].iter().for_each(|path| remove(disk, path));
-        let running = start(disk);
-        fill(&running.log, ROUNDS..ROUNDS + 1);
-        running.dir.close().unwrap();
-        assert!(is_newest_snapshot_stamped(disk));
-    });
-}
-
-/// The producer ids in the log lines of all tests.
-static LOGGED_PRODUCERS: Mutex<Vec<String>> = Mutex::new(Vec::new());
-
-struct ProducerLines;
-
-impl Subscriber for ProducerLines {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.fields().field("producer_id").is_some()
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        event.record(&mut |field: &Field, value: &dyn Debug| {
-            if field.name() == "producer_id" {
-                LOGGED_PRODUCERS.lock().expect("no thread panics with the lock").push(format!("{value:?}"));
-            }
-        });
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
-}
-
-#[test]
-fn a_proof_warns_of_a_missed_transaction_but_not_of_one_that_retention_has_shortened() {
-    const SHORTENED: i64 = 7_001;
-    const MISSED: i64 = 7_002;
-    tracing::subscriber::set_global_default(ProducerLines).unwrap();
-    let is_logged = |id: i64| LOGGED_PRODUCERS.lock().unwrap().contains(&id.to_string());
-    scheduled(move |disk| {
-        let running = start(disk);
-        append_to_transaction(&running.log, SHORTENED, 0);
-        fill(&running.log, 0..ROUNDS);
-        append_to_transaction(&running.log, MISSED, 0);
-        append_to_transaction(&running.log, SHORTENED, 1);
-        running.dir.close().unwrap();
-        remove_stamps(disk, |entries| entries.retain(|entry| entry.producer_id != MISSED));
-        remove_first_segment(disk);
-        let running = start(disk);
-        wait_until("the proof has ended", || running.log.last_stable_offset() == i64::from(ROUNDS) * 4 + 1);
-        assert!(is_logged(MISSED) && !is_logged(SHORTENED));
-    });
 }
 
 #[test]

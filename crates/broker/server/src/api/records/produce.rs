@@ -8,8 +8,8 @@
 //!    busy or the log moves to another directory, the batch waits. It also waits once for an unknown schema id (`validation`).
 //! 4. `log_dirs::acknowledgements` wakes the request after the flush. With acks=all, it then waits for the high watermark.
 
-mod first_batch;
 mod late_retry;
+mod order;
 mod records;
 mod rules;
 mod transaction;
@@ -35,7 +35,6 @@ use crate::api::{Call, new_leaders};
 use crate::coordinators::transactions::verification::Verification;
 use crate::log_dirs::acknowledgements::Acknowledgements;
 use crate::log_dirs::producer_memory::{NO_ROOM, NO_ROOM_MESSAGE};
-use crate::network::rejected_batches::Sequence;
 use crate::network::{CloseReason, Done, Replicating, Started};
 use crate::node::long_work::{self, TURN_MAX};
 use crate::partitions::Partition;
@@ -54,12 +53,12 @@ pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) ->
         work.append(None);
     }
     if work.needs_coordinator() || work.catch_up.is_due() {
-        return Started::Asking(Box::pin(async move { work.append_when_ready(&call).await.replicate(call) }));
+        return Started::Asking(Box::pin(async move { work.append_when_ready().await.replicate(call) }));
     }
     if work.is_waiting() {
         return Started::Working(Box::pin(work.finish_when_ready(call)));
     }
-    match work.into_outcome(&call) {
+    match work.into_outcome() {
         outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
         outcome if !outcome.has_followers() => Started::Settling(Box::pin(outcome.settle(call))),
         outcome => Started::Done(outcome.replicate(call)),
@@ -71,7 +70,6 @@ struct PartitionBatch {
     topic: usize,
     index: i32,
     bytes: usize,
-    sequence: Sequence,
     state: BatchState,
 }
 
@@ -117,6 +115,10 @@ struct Pending {
 }
 
 impl Pending {
+    fn note_failure(&self, error: ErrorCode) {
+        order::note_failure(&self.partition, BatchHeader::parse(&self.records).ok(), error);
+    }
+
     fn successor(&self, broker: &Broker) -> Option<Arc<Partition>> {
         let Partition { log, leader_epoch, .. } = &*self.partition;
         let current = broker.partitions.served.current(&self.partition)?;
@@ -212,12 +214,12 @@ impl Work {
     }
 
     async fn finish_when_ready(self, call: Call) -> Done {
-        let outcome = self.append_when_ready(&call).await;
+        let outcome = self.append_when_ready().await;
         if outcome.has_followers() { outcome.replicate(call) } else { outcome.settle(call).await }
     }
 
     /// Appends the remaining batches as soon as possible, until the request times out.
-    async fn append_when_ready(mut self, call: &Call) -> Outcome {
+    async fn append_when_ready(mut self) -> Outcome {
         loop {
             let mut turn = None;
             if self.needs_coordinator() {
@@ -227,7 +229,7 @@ impl Work {
             } else if let Some(partition) = self.first_waiting() {
                 turn = self.await_turn(&partition).await;
             } else {
-                return self.into_outcome(call);
+                return self.into_outcome();
             }
             self.batches.iter_mut().for_each(|batch| batch.refresh(&self.broker, self.verification.as_ref()));
             self.append(turn);
@@ -254,13 +256,14 @@ impl Work {
 
     fn time_out(&mut self) {
         for batch in &mut self.batches {
-            if matches!(batch.state, BatchState::Waiting(..)) {
+            if let Some(pending) = batch.waiting() {
+                pending.note_failure(ErrorCode::RequestTimedOut);
                 batch.state = BatchState::Refused(refused(batch.index, ErrorCode::RequestTimedOut));
             }
         }
     }
 
-    fn into_outcome(self, call: &Call) -> Outcome {
+    fn into_outcome(self) -> Outcome {
         let (mut unacknowledged, mut uncommitted) = (Unacknowledged::default(), Vec::new());
         let mut responses: Vec<TopicProduceResponse> = self
             .topics
@@ -268,7 +271,7 @@ impl Work {
             .map(|(name, topic_id)| TopicProduceResponse { name, topic_id, ..Default::default() })
             .collect();
         for batch in self.batches {
-            let mut response = match batch.state {
+            let response = match batch.state {
                 BatchState::Appended(partition, appended) => {
                     unacknowledged.add(self.acks, &partition, &appended);
                     let response = accepted(batch.index, &partition, &appended);
@@ -284,7 +287,6 @@ impl Work {
                 BatchState::Refused(response) => response,
                 BatchState::Unverified(_) | BatchState::Waiting(_) => refused(batch.index, ErrorCode::RequestTimedOut),
             };
-            call.peer.revise_gap(&responses[batch.topic], &mut response, batch.sequence);
             responses[batch.topic].partition_responses.push(response);
         }
         let response = ProduceResponse { responses, ..Default::default() };
@@ -303,10 +305,9 @@ fn split(
 ) -> Vec<PartitionBatch> {
     let batches = topic.partition_data.iter().zip(records).map(|(data, records)| {
         let bytes = records.len();
-        let sequence = Sequence::of(&records);
         let admitted = rules.admit(broker, call, topic, data.index, records);
         let state = admitted.unwrap_or_else(|error| BatchState::Refused(refused(data.index, error)));
-        PartitionBatch { topic: topic_index, index: data.index, bytes, sequence, state }
+        PartitionBatch { topic: topic_index, index: data.index, bytes, state }
     });
     batches.collect()
 }
@@ -333,7 +334,7 @@ fn append(Pending { partition, records, origin }: Pending, index: i32, pass: &mu
                 _ => error.code(),
             };
             partition.meter.produce_failed(code, size);
-            first_batch::note_failure(&partition, header, code);
+            let code = order::note_failure(&partition, header, code);
             BatchState::Refused(PartitionProduceResponse {
                 error_code: code.code(),
                 ..append_error(&partition, index, &error)
@@ -372,8 +373,11 @@ async fn ready(partition: &Partition, bytes: usize) -> Option<Turn> {
 }
 
 fn accepted(index: i32, partition: &Partition, appended: &Appended) -> PartitionProduceResponse {
+    // Clients take this error for a success without an offset.
+    let error = if appended.base_offset < 0 { ErrorCode::DuplicateSequenceNumber } else { ErrorCode::None };
     PartitionProduceResponse {
         index,
+        error_code: error.code(),
         base_offset: appended.base_offset,
         log_append_time_ms: appended.log_append_time_ms,
         log_start_offset: partition.tier().map_or(appended.log_start_offset, |tier| tier.pointer.start),
@@ -485,7 +489,8 @@ impl Outcome {
     async fn settle(mut self, call: Call) -> Done {
         if !self.unacknowledged.acknowledged().await {
             let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-            for partition in partitions.filter(|partition| partition.error_code == 0) {
+            let successes = [ErrorCode::None, ErrorCode::DuplicateSequenceNumber];
+            for partition in partitions.filter(|partition| successes.contains(&partition.error_code.into())) {
                 *partition = refused(partition.index, ErrorCode::KafkaStorageError);
             }
         } else if self.has_followers() {

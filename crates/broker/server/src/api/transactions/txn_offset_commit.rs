@@ -91,7 +91,7 @@ async fn verify(
         sequence: NO_SEQUENCE,
         is_v2: api.is_v2(),
     };
-    let guard = log.begin_verification(write, broker.node.host.clock.now_ms()).map_err(ProducerError::code)?;
+    let guard = log.begin_verification(write, broker.node.host.clock.uptime_ms()).map_err(ProducerError::code)?;
     if guard.is_some() && verification.is_required(broker) {
         let partition = (Arc::clone(&log.id().topic), log.id().partition);
         let verdict = verification.run(broker, &[partition.clone()].into()).await;

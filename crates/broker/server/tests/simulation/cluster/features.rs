@@ -171,6 +171,9 @@ impl Features {
                 self.enable(feature);
             }
         }
+        if self.has(Feature::Backfill) {
+            self.settings.push(("producer.id.expiration.check.interval.ms", "500"));
+        }
     }
 
     pub fn enable(&mut self, feature: Feature) {

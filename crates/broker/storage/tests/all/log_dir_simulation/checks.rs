@@ -10,7 +10,7 @@ use storage::{AbortedTransaction, Log, OffsetSpec, ReadLimit, ReadRequest};
 
 use crate::log_dir_simulation::model::{Batch, Damaged, records_of};
 use crate::log_dir_simulation::partition::{Partition, now_ms};
-use crate::support::{aborted, bytes_of, header, wait_until};
+use crate::support::{aborted, bytes_of, header};
 
 /// The result of a read of the whole log.
 #[derive(Default)]
@@ -211,12 +211,8 @@ impl Partition {
         let open = transactional.find(|header| !header.is_control() && !outcomes.contains_key(&header.base_offset));
         let stable_end = open.map_or(end, |header| header.base_offset);
         let bases = || found.batches.iter().map(|batch| header(batch).base_offset);
-        let skipped = |consumed| bases().find(|at| (consumed..stable_end).contains(at));
-        if self.model.has_foreign_snapshots {
-            wait_until("a scan ends the wrong transactions", || skipped(self.consume_all(log, consumed)).is_none());
-        } else {
-            assert_eq!(skipped(consumed), None, "{}: a consumer does not receive this stable batch", self.id);
-        }
+        let skipped = bases().find(|at| (consumed..stable_end).contains(at));
+        assert_eq!(skipped, None, "{}: a consumer does not receive this stable batch", self.id);
     }
 
     /// Checks the sequence numbers, with which the log recognizes duplicates.

@@ -23,7 +23,7 @@ const PLACE: [Range<u64>; 3] = [0..12, 16..17, 23..27];
 pub enum Damage {
     /// An index or a producer snapshot is removed, is shortened, or has a flipped bit.
     Index,
-    /// The producer snapshots lose their stamps, and list wrong transactions, like those of another partition of Apache Kafka.
+    /// The producer snapshots lose their stamps, like those of Apache Kafka.
     Snapshots,
     /// A flipped bit in a checkpoint or in the leader epochs.
     Checkpoint,
@@ -55,10 +55,7 @@ impl Damage {
         let flip = |path_part: &str| disk.flip_flushed_bit(path_part, random).map(|(path, _)| path);
         match self {
             Damage::Index => _ = damage_index(disk, &dir, random),
-            Damage::Snapshots => {
-                replace_snapshots(disk, &dir, random);
-                partition.model.has_foreign_snapshots = true;
-            }
+            Damage::Snapshots => remove_stamps(disk, &dir),
             Damage::Checkpoint if random.one_in(3) => {
                 partition.model.has_damaged_epochs |= flip(&format!("{dir}/{}", leader_epochs::NAME)).is_some();
             }
@@ -113,15 +110,10 @@ fn damage_index(disk: &SimDisk, dir: &str, random: &SeededRandom) -> Option<()> 
     }
 }
 
-/// Removes the stamps, and ends or begins some transactions.
-fn replace_snapshots(disk: &SimDisk, dir: &str, random: &SeededRandom) {
+fn remove_stamps(disk: &SimDisk, dir: &str) {
     tracing::info!(dir, "the producer snapshots are replaced");
     for path in disk.files(&format!("{dir}/0")).iter().filter(|path| has_suffix(path, names::PRODUCER_SNAPSHOT)) {
-        let Ok(mut entries) = producer_snapshot::decode(&content_of(disk, path)) else { continue };
-        for entry in entries.iter_mut().filter(|_| random.one_in(2)) {
-            let is_open = entry.current_txn_first_offset >= 0;
-            entry.current_txn_first_offset = if is_open { -1 } else { entry.last_offset };
-        }
+        let Ok(entries) = producer_snapshot::decode(&content_of(disk, path)) else { continue };
         producer_snapshot::store(disk, path, entries).expect("the disk works");
     }
 }

@@ -62,8 +62,6 @@ pub struct Model {
     /// The outcomes of batches whose markers a truncation may have removed. A coordinator stores its decision before it writes a marker,
     /// and repeats the marker until all in-sync replicas have it.
     pub decided: BTreeMap<i64, bool>,
-    /// The producer snapshots were replaced with ones that list wrong transactions.
-    pub has_foreign_snapshots: bool,
     /// The producers that have lost batches in a truncation.
     pub truncated_producers: BTreeSet<i64>,
 }

@@ -39,7 +39,7 @@ impl Tail {
         let committed =
             open.iter().filter(|it| !is_aborted(it.producer_id)).map(|it| it.current_txn_first_offset).collect();
         epochs.retain(|it| it.start_offset < end);
-        let producers = Producers::from_snapshot(&open, 0, i64::MAX);
+        let producers = Producers::from_snapshot(&open);
         Ok(Tail { end, producers, aborted: Vec::new(), epochs, committed })
     }
 

@@ -10,7 +10,7 @@ use protocol::messages::ProduceRequest;
 use protocol::messages::produce_request::TopicProduceData;
 use protocol::records::{BatchError, BatchHeader};
 
-use super::{BatchState, first_batch, transaction};
+use super::{BatchState, order, transaction};
 use crate::Broker;
 use crate::api::Call;
 use crate::coordinators::transactions::verification::Verification;
@@ -59,21 +59,18 @@ impl Rules {
         let verification = self.verification.as_ref().map_err(|error| *error)?;
         let partition = self.find(broker, topic, index, &records)?;
         let is_unknown = |it: &BatchHeader| it.has_producer_id() && !partition.log.knows_sequence(it.producer_id);
-        if let Some(header) = BatchHeader::parse(&records).ok().filter(is_unknown) {
+        let header = BatchHeader::parse(&records).ok();
+        if let Some(header) = header.filter(is_unknown) {
             broker.log_dirs.producers.admit(&broker.node, &partition.log, header.producer_id, &call.holder())?;
-            // The log requires the sequence number 0 in a transaction of version 2.
-            if !(header.is_transactional() && verification.as_ref().is_some_and(|it| it.api.is_v2())) {
-                first_batch::check(broker, &partition, &header, call.peer.may_overtake(topic, index, &records))?;
-            }
+            order::check_first(&partition, &header)?;
         }
         let in_sync = if self.acks == ACKS_ALL { partition.check(replica::Replica::check_produce) } else { Ok(()) };
         let may_be_deposed = |rules: &replica::Replica| {
             if rules.has_successor() { Err(ErrorCode::NotLeaderOrFollower) } else { in_sync }
         };
         let in_sync = if broker.node.health.is_isolated.get() { partition.check(may_be_deposed) } else { in_sync };
-        // The log must also learn of a transaction's first batch that fails here, so that the second batch cannot overtake it.
-        let state = BatchState::begin(broker, verification.as_ref(), partition, records);
-        in_sync.and(state)
+        in_sync.map_err(|error| order::note_failure(&partition, header, error))?;
+        BatchState::begin(broker, verification.as_ref(), partition, records)
     }
 
     fn find(

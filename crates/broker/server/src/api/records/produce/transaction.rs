@@ -52,8 +52,10 @@ impl BatchState {
         let Some(write) = verification.and_then(|verification| transactional_write(verification, &records)) else {
             return Ok(BatchState::Waiting(Pending { partition, records, origin: Origin::Client }));
         };
-        let guard =
-            partition.log.begin_verification(write, broker.node.host.clock.now_ms()).map_err(|error| error.code())?;
+        let guard = partition
+            .log
+            .begin_verification(write, broker.node.host.clock.uptime_ms())
+            .map_err(|error| error.code())?;
         let pending = Pending { partition, records, origin: Origin::Transaction(guard) };
         Ok(if guard.is_some() { BatchState::Unverified(pending) } else { BatchState::Waiting(pending) })
     }
@@ -85,7 +87,10 @@ impl PartitionBatch {
         let outcome = self.unverified().map(|partition| verdict.check(&partition));
         self.state = match (self.take_state(), outcome) {
             (BatchState::Unverified(pending), Some(Ok(()))) => BatchState::Waiting(pending),
-            (_, Some(Err(cause))) => BatchState::Refused(unconfirmed(self.index, api, cause)),
+            (BatchState::Unverified(pending), Some(Err(cause))) => {
+                pending.note_failure(api.client_error(cause));
+                BatchState::Refused(unconfirmed(self.index, api, cause))
+            }
             (unchanged, _) => unchanged,
         };
     }

@@ -9,12 +9,12 @@ use bytes::BytesMut;
 use config::SubjectStrategy;
 use protocol::ErrorCode;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse};
-use protocol::records::{AcceptsId, BatchHeader, SchemaCheck, SchemaFault};
+use protocol::records::{AcceptsId, SchemaCheck, SchemaFault};
 use registry::wire::SchemaId;
 use storage::{AppendError, AppendInfo, Appended};
 
 use super::late_retry::append_or_find;
-use super::{BatchState, Pending, first_batch, refused};
+use super::{BatchState, Pending, refused};
 use crate::Broker;
 use crate::partitions::Partition;
 use crate::schemas::{self, Unavailable};
@@ -55,7 +55,7 @@ impl CatchUp {
         batch.partition.meter.produced();
         let error = response.error_code.into();
         batch.partition.meter.produce_failed(error, batch.records.len());
-        first_batch::note_failure(&batch.partition, BatchHeader::parse(&batch.records).ok(), error);
+        batch.note_failure(error);
         BatchState::Refused(response)
     }
 }

@@ -1,0 +1,95 @@
+//! The oldest batch of each producer that the leader has received, but not appended.
+//!
+//! A batch with a gap before it can have overtaken an earlier batch. A producer's retries start with its oldest batch, so the gap is real
+//! only if the producer repeats the oldest one.
+
+use std::collections::BTreeMap;
+
+use protocol::records::BatchHeader;
+
+use super::is_sequence_after;
+use super::state::Idleness;
+
+/// An attempt must outlast the pause before its retry, also with a tiny `producer.id.expiration.ms`.
+const EXPIRATION_MS_MIN: i64 = 10_000;
+
+/// What a leader knows about the order of a batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// The producer will send no earlier batch.
+    Certain,
+    /// The batch can have overtaken an earlier one.
+    Doubtful,
+}
+
+#[derive(Clone, Debug)]
+struct Attempt {
+    leader_epoch: i32,
+    epoch: i16,
+    sequence: i32,
+    /// Whether the batch has failed permanently. Some clients then continue with their next sequence number.
+    is_abandoned: bool,
+    idleness: Idleness,
+}
+
+impl Attempt {
+    fn of(batch: &BatchHeader, leader_epoch: i32) -> Attempt {
+        let BatchHeader { producer_epoch: epoch, base_sequence: sequence, .. } = *batch;
+        Attempt { leader_epoch, epoch, sequence, is_abandoned: false, idleness: Idleness::ACTIVE }
+    }
+
+    fn is_repeated_by(&self, batch: &BatchHeader) -> bool {
+        (self.epoch, self.sequence) == (batch.producer_epoch, batch.base_sequence)
+    }
+
+    /// Only a single record is certainly skipped. Java splits a batch that is too large, and sends the parts.
+    fn is_skipped_by(&self, batch: &BatchHeader) -> bool {
+        let next = (self.epoch, self.sequence.wrapping_add(1) & i32::MAX);
+        self.is_abandoned && next == (batch.producer_epoch, batch.base_sequence)
+    }
+
+    fn holds_back(&self, batch: &BatchHeader) -> bool {
+        let is_later = batch.producer_epoch == self.epoch && is_sequence_after(batch.base_sequence, self.sequence);
+        !self.is_abandoned && (is_later || batch.producer_epoch < self.epoch)
+    }
+}
+
+/// The attempts by producer id.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Attempts(BTreeMap<i64, Attempt>);
+
+impl Attempts {
+    /// `is_next` says whether the batch continues the sequence in the log.
+    pub(super) fn note(&mut self, batch: &BatchHeader, leader_epoch: i32, is_next: bool) -> Order {
+        // Since an attempt in another leader epoch, the producer can have sent any batch to another leader.
+        let oldest = self.0.get(&batch.producer_id).filter(|oldest| oldest.leader_epoch == leader_epoch);
+        if oldest.is_some_and(|oldest| oldest.holds_back(batch)) {
+            return Order::Doubtful;
+        }
+        let is_expected = oldest.is_some_and(|oldest| oldest.is_repeated_by(batch) || oldest.is_skipped_by(batch));
+        self.0.insert(batch.producer_id, Attempt::of(batch, leader_epoch));
+        if is_next || is_expected { Order::Certain } else { Order::Doubtful }
+    }
+
+    pub(super) fn abandon(&mut self, batch: &BatchHeader) {
+        if let Some(oldest) = self.0.get_mut(&batch.producer_id) {
+            oldest.is_abandoned |= oldest.is_repeated_by(batch);
+        }
+    }
+
+    pub(super) fn end(&mut self, producer_id: i64) {
+        self.0.remove(&producer_id);
+    }
+
+    pub(super) fn contains(&self, producer_id: i64) -> bool {
+        self.0.contains_key(&producer_id)
+    }
+
+    pub(super) fn producer_ids(&self) -> impl ExactSizeIterator<Item = i64> {
+        self.0.keys().copied()
+    }
+
+    pub(super) fn expire(&mut self, uptime_ms: i64, expiration_ms: i64) {
+        self.0.retain(|_, attempt| attempt.idleness.measure_ms(uptime_ms) < expiration_ms.max(EXPIRATION_MS_MIN));
+    }
+}

@@ -1,0 +1,74 @@
+"""Idempotent producers that a partition does not know: new ones during leader changes, and old ones in a recreated topic."""
+
+import asyncio
+import itertools
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from aiokafka import AIOKafkaProducer
+from confluent_kafka import Producer
+from kafka import KafkaProducer
+
+from tests.harness.checks import check
+from tests.harness.clusters import COMBINED, Cluster
+from tests.harness.replica_logs import batches_in, directory_of, records_in
+from tests.replication.cluster.topics import Topic
+from tests.replication.faults.leader_changes import PARTITIONS, SETTINGS, TOPIC, change_leaders
+
+BATCHES = 5
+
+
+def write_during_change(cluster, operator, change):
+    errors = []
+    producer = Producer({
+        **SETTINGS, "bootstrap.servers": cluster.bootstrap, "batch.num.messages": 1, "on_delivery": lambda error, _: errors.append(error)})
+    # The producer gets its id and the old leaders first.
+    producer.produce("other", "")
+    producer.list_topics(TOPIC, 60)
+    producer.flush(60)
+    changed = operator.submit(change_leaders, cluster, change)
+    for index in PARTITIONS:
+        for number in range(BATCHES):
+            producer.produce(TOPIC, str(change * BATCHES + number), partition=index)
+        producer.poll(0.002 * (1 + change % 5))
+    changed.result()
+    check(producer.flush(60) == 0 and not errors, f"the brokers did not accept all records: {errors[:3]}")
+
+
+def overtake(home, seconds):
+    """Each change of the leaders meets the first batches of another producer."""
+    with Cluster(home) as cluster, ThreadPoolExecutor(1) as operator:
+        cluster.create_topic(TOPIC, [[1, 2, 3] for _ in PARTITIONS])
+        cluster.create_topic("other", [[1, 2, 3]])
+        end = time.monotonic() + seconds
+        for change in itertools.takewhile(lambda _: time.monotonic() < end, itertools.count()):
+            write_during_change(cluster, operator, change)
+        cluster.wait_until_in_sync()
+        cluster.stop()
+    for index in PARTITIONS:
+        numbers = [int(record.value) for record in records_in(b"".join(batches_in(directory_of(cluster[1], TOPIC, index)).values()))]
+        check(numbers == list(range((change + 1) * BATCHES)), f"partition {index} has {numbers}")
+    return f"{(change + 1) * len(PARTITIONS):,} first batches"
+
+
+async def write_twice(cluster):
+    librdkafka = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
+    kafka_python = KafkaProducer(bootstrap_servers=cluster.bootstrap, enable_idempotence=True)
+    async with AIOKafkaProducer(bootstrap_servers=cluster.bootstrap, enable_idempotence=True) as aiokafka:
+        for values in ("ab", "cd"):
+            topics = [Topic(cluster, name, [1]) for name in ("librdkafka", "kafka-python", "aiokafka")]
+            for value in map(str.encode, values):
+                librdkafka.produce("librdkafka", value)
+                librdkafka.flush(60)
+                kafka_python.send("kafka-python", value).get(60)
+                await asyncio.wait_for(aiokafka.send_and_wait("aiokafka", value), 60)
+            for topic in topics:
+                topic.check_values(values)
+                topic.delete()
+    kafka_python.close()
+
+
+def recreate(home):
+    """The first batch in each new log has the sequence number 2."""
+    with Cluster(home, [COMBINED], properties={"auto.create.topics.enable": "false", "min.insync.replicas": 1}) as cluster:
+        asyncio.run(write_twice(cluster))
