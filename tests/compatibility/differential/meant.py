@@ -37,7 +37,7 @@ MEANT = [
             "The error message for an invalid timestamp contains the permitted range, which depends on the current time", at_another_moment),
     Allowed("Produce", ANY, r".*error_message", "The message for a partition outside of the transaction has other words",
             lambda kafka, yeoul: all("transaction" in (message or "") for message in (kafka, yeoul))),
-    Allowed("Produce", "first attempts behind gaps", r".*partition_responses\.\*.*",
+    Allowed("Produce", "first attempts behind gaps", r".*partition_responses.*",
             "A batch behind a gap in its producer's sequence gets `NOT_LEADER_OR_FOLLOWER`, and only its repetition gets Kafka's answer. Also, "
             "old timestamps do not let a producer expire, and a new leader answers the retry of a deleted batch with "
             "`DUPLICATE_SEQUENCE_NUMBER`. See [the reasons](../decisions/producers.md)"),
