@@ -14,6 +14,9 @@ pub(crate) fn find(
     log: &LogOffsets,
     epoch_end: Option<EpochEnd>,
 ) -> Result<Option<EpochEnd>, ErrorCode> {
+    if let Some(start) = log.start_of_empty_follower(position) {
+        return Ok(Some(start));
+    }
     log.check_can_serve(position)?;
     if position.offset < log.start {
         return Err(ErrorCode::OffsetOutOfRange);

@@ -136,6 +136,7 @@ impl Follower {
             FetchAnswer::Records { log_start, .. }
             | FetchAnswer::OverlappingRecords { log_start }
             | FetchAnswer::OutOfRange { log_start, .. }
+            | FetchAnswer::DivergingEpoch { leader: EpochEnd { end_offset: log_start, .. }, .. }
                 if self.asks_for_start(log) =>
             {
                 self.follow_start(log, log_start)

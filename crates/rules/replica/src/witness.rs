@@ -4,9 +4,10 @@
 //! The log of a witness has the log start offset of its leader. A gap replaces the history, and ends at the [`FirstBatch`].
 
 use protocol::ErrorCode;
+use protocol::records::OFFSET_MAX;
 
 use crate::replica::Role;
-use crate::{FetchPosition, FollowerFetch, LogOffsets, Now, Replica};
+use crate::{EpochEnd, FetchPosition, FollowerFetch, LogOffsets, Now, Replica};
 
 /// A leader holds `acks=all` for this time while its witness joins, and then until the next tick.
 pub(crate) const JOIN_MS: i64 = 1_000;
@@ -24,6 +25,14 @@ impl LogOffsets {
     /// Returns the first batch if the history before it is missing. The leader had committed this batch when it sent it.
     pub(crate) fn after_history(&self) -> Option<FirstBatch> {
         self.first_batch.filter(|first| first.offset > self.start)
+    }
+
+    /// Rule 9: answers an empty follower that has deleted the first batch, and asks where to start. The log start offset would make it
+    /// wait for the history. It takes all later records instead, because no leader epoch shows that it has deleted the same ones.
+    pub(crate) fn start_of_empty_follower(&self, position: &FetchPosition) -> Option<EpochEnd> {
+        let asks_for_start = position.last_fetched_epoch.is_none() && position.offset == OFFSET_MAX;
+        let first = self.after_history().filter(|first| asks_for_start && position.log_start > first.offset)?;
+        Some(EpochEnd { epoch: first.epoch, end_offset: first.offset + 1 })
     }
 
     /// Rule 7: a witness can neither send nor compare the history. Any other answer would make the follower delete or skip records.

@@ -66,10 +66,6 @@ impl History {
         self.acknowledged.iter().any(|(_, record)| record.value > value)
     }
 
-    pub fn has_deleted(&self, offset: i64) -> bool {
-        self.deleted.last().is_some_and(|(last, _)| offset <= *last)
-    }
-
     /// A leader deletes the records below its high watermark.
     pub fn deletes(&mut self, log: &Log) {
         self.deleted.extend((0..log.high_watermark).filter_map(|offset| Some((offset, log.get(offset)?))));

@@ -19,11 +19,21 @@ pub struct Log {
     pub high_watermark: i64,
     /// The log rejects changes of older leader epochs.
     pub leader_epoch: i32,
+    /// Whether the log has started again below records that it had deleted.
+    pub has_lowered_start: bool,
 }
 
 impl Log {
     pub fn new() -> Log {
-        Log { start: 0, records: Vec::new(), flushed: 0, epochs: Vec::new(), high_watermark: 0, leader_epoch: -1 }
+        Log {
+            start: 0,
+            records: Vec::new(),
+            flushed: 0,
+            epochs: Vec::new(),
+            high_watermark: 0,
+            leader_epoch: -1,
+            has_lowered_start: false,
+        }
     }
 
     pub fn end(&self) -> i64 {
@@ -104,7 +114,15 @@ impl Log {
 
     pub fn start_again_at(&mut self, offset: i64) {
         let leader_epoch = self.leader_epoch;
-        *self = Log { start: offset, flushed: offset, high_watermark: offset, leader_epoch, ..Log::new() };
+        let has_lowered_start = self.has_lowered_start || offset < self.start;
+        *self = Log {
+            start: offset,
+            flushed: offset,
+            high_watermark: offset,
+            leader_epoch,
+            has_lowered_start,
+            ..Log::new()
+        };
     }
 
     pub fn raise_start(&mut self, offset: i64) {

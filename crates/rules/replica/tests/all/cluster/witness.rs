@@ -52,14 +52,15 @@ impl World {
             self.produce_without(&[absent], 6);
             self.history.has_acknowledged_after(newest)
         });
-        assert!(commits || self.has_missed_deletion(), "writes stop without node {absent}:\n{self}");
+        assert!(commits || self.has_interrupted_copy(), "writes stop without node {absent}:\n{self}");
     }
 
-    /// A known limit: only an eligible broker can follow the witness after it has deleted more records than the witness.
-    pub fn has_missed_deletion(&self) -> bool {
-        let partition = &self.controller.partition;
-        let lacks_eligible = partition.elr.iter().all(|id| partition.replicas[*id as usize].fenced);
-        self.isr() == [W] && lacks_eligible && self.history.has_deleted(self.nodes[W].log.offsets().start)
+    /// A known bug: a broker copies the records again that it alone had deleted, and its leader fails before the copy reaches the witness.
+    pub fn has_interrupted_copy(&self) -> bool {
+        let Some(first) = self.nodes[W].log.first_batch() else { return false };
+        let is_copying =
+            |broker: usize| self.nodes[broker].log.has_lowered_start && self.nodes[broker].log.end() <= first.offset;
+        self.isr() == [W] && [A, B].into_iter().any(is_copying)
     }
 
     fn settle_without(&mut self, absent: &[usize]) {
@@ -206,4 +207,16 @@ fn a_leader_that_fails_right_after_it_has_deleted_all_records_returns_through_th
     world.apply(Event::DeleteRecords(A));
     world.kill(A, false);
     world.commit_without(B);
+}
+
+/// Rule 9
+#[test]
+fn a_broker_that_alone_has_deleted_all_records_follows_the_witness_without_being_eligible() {
+    let mut world = with_history(None);
+    world.apply(Event::DeleteRecords(A));
+    world.kill(A, false);
+    world.commit_without(A);
+    world.kill(B, true);
+    world.commit_without(B);
+    world.heal();
 }
