@@ -110,10 +110,7 @@ impl Log {
 
     /// A segment that must wait does not delay the later ones.
     fn erase_in_segments(&self, dir: &LogDir, erased: &ErasedRecords, truncation_count: u64) -> Result<(), CleanError> {
-        if self.may_precede_segments(erased) {
-            dir.checkpoint()?;
-        }
-        let (mut offset, mut result) = (self.segments.read().first().map_or(0, |first| first.base_offset()), Ok(()));
+        let (mut offset, mut result) = (self.first_stored_offset(), Ok(()));
         while let Some(next) = erased.next_from(offset).filter(|next| *next < self.log_end_offset()) {
             self.check_current(truncation_count)?;
             offset = match self.search(erased, next) {
@@ -137,10 +134,9 @@ impl Log {
     }
 
     /// A follower can start within a batch. Until that batch is written, its first records lie below the empty first segment.
-    fn may_precede_segments(&self, erased: &ErasedRecords) -> bool {
-        let Some(first) = self.segments.read().first().cloned() else { return false };
-        let awaits_batch = first.size() == 0 && first.base_offset() < self.log_end_offset();
-        awaits_batch && erased.overlaps(0..first.base_offset())
+    fn first_stored_offset(&self) -> i64 {
+        let unwritten = self.tail.read().since(self.offsets.destaged_end()).next().map(|batch| batch.base_offset);
+        self.first_segment_offset().min(unwritten.unwrap_or(i64::MAX))
     }
 
     /// Reads the batch with this offset, and further ones if they are candidates too. Only a rewrite can judge unreadable batches.
