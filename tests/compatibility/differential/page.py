@@ -32,6 +32,12 @@ MISSING_FEATURES = {
 }
 # Yeoul responds to these APIs, but neither broker advertises them without a metrics receiver.
 NOT_ADVERTISED = {71, 72}
+COMPACTION = """
+## Differences in compacted logs
+
+- While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../decisions/compaction.md#the-cleaner-waits-for-all-replicas).
+- If a log has a leader epoch above 0, Yeoul keeps an empty batch at the start of each epoch. Apache Kafka removes that batch with its last record.
+"""
 HEAD = """# APIs
 
 This page lists all {count} APIs that Apache Kafka brokers offer to clients, with the versions that Apache Kafka {kafka} and Yeoul support. A
@@ -104,7 +110,7 @@ def page(kafka, yeoul):
     rows = "".join(row(key, kafka, yeoul) for key in sorted(broker_apis()))
     kept = listed("Differences from Apache Kafka", "These are all intended differences. The suite fails for any other difference.", MEANT)
     missing = listed("Missing features", "These differences will disappear when Yeoul supports the features.", MISSING) if MISSING else ""
-    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + missing
+    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + missing + COMPACTION
 
 
 def is_fresh(kafka, yeoul):

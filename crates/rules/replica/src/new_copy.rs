@@ -2,14 +2,14 @@
 //! a value whose tombstone the other has removed.
 
 use crate::replica::Role;
-use crate::{FetchAnswer, FetchPosition, Now, Replica};
+use crate::{FetchAnswer, FetchPosition, Now, PartitionState, Replica};
 
 /// The time for which a follower waits at a gap, until it learns that it is not eligible. Its metadata is outdated after a pause.
 const GAP_WAIT_MS: i64 = 30_000;
 /// A new copy continues after a shorter pause, even if `delete.retention.ms` is 0.
 const PAUSE_MIN_MS: i64 = 5_000;
 
-/// Describes a compacted log whose leader has removed one of the next records.
+/// Describes a compacted log whose leader may have removed a tombstone or a marker from the next records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     /// The age of the follower's newest record, by its timestamp. `None` if it is unknown.
@@ -26,7 +26,8 @@ impl Gap {
     }
 }
 
-/// The follower began with an empty log, and has not caught up since. Its records are as young as its fetches, whatever their timestamps say.
+/// The follower began with an empty log, has copied only one leader's log, and has not caught up since. Its records are as young as its
+/// fetches, whatever their timestamps say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct NewCopy {
     answered_ms: i64,
@@ -65,10 +66,20 @@ impl Replica {
         self.wants_copy_of = leader.filter(|_| follows && !now.log.is_empty());
     }
 
+    /// Whether the follower continues with the same log under this metadata. Another leader can have removed a tombstone before the copy
+    /// began. So can the same broker, if it has followed in an epoch between. An erasure starts the next epoch with the same leader.
+    pub(crate) fn has_same_source(&self, partition: &PartitionState) -> bool {
+        let has_same_leader =
+            matches!(self.role, Role::Follower(follower) if Some(follower.leader) == partition.leader);
+        has_same_leader && partition.leader_epoch <= self.leader_epoch.saturating_add(1)
+    }
+
     /// Like [`Replica::fetch_answered`] for records that lack an offset. Starts anew if the follower may have missed a tombstone or a marker.
+    /// A witness has no history to copy, and has all deletions since the follower left.
     pub fn gap_fetched(&mut self, now: Now, position: &FetchPosition, answer: FetchAnswer, gap: Gap) {
         if let (Role::Follower(follower), FetchAnswer::Records { high_watermark, .. }) = (&mut self.role, answer)
             && follower.awaits(position)
+            && self.witness != Some(follower.leader)
             && gap.can_hide_deletion()
             && self.new_copy.is_none_or(|copy| copy.has_paused(now, gap))
             && !now.log.is_empty()

@@ -95,7 +95,8 @@ impl Replica {
         assert!(new >= old, "the metadata lowers the leader epoch from {old} to {new}");
         self.set_high_watermark_within(&now.log);
         self.is_in_sync = partition.isr.contains(&self.broker_id);
-        self.new_copy.take_if(|_| self.is_in_sync);
+        let has_same_source = self.has_same_source(partition);
+        self.new_copy.take_if(|_| self.is_in_sync || !has_same_source);
         self.is_electable = self.is_in_sync || partition.elr.contains(&self.broker_id);
         (self.has_elr, self.witness) = (!partition.elr.is_empty(), partition.witness);
         self.replica_count = partition.replicas.len() - usize::from(self.witness.is_some());

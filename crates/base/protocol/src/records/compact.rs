@@ -99,9 +99,28 @@ impl KeptRecords {
 
 /// Builds an empty batch with the same header. It preserves the last sequence number of the producer.
 pub fn empty_batch(header: &BatchHeader) -> Bytes {
+    without_records(header, NO_TIMESTAMP)
+}
+
+/// Like [`empty_batch`], for an erasure. It keeps the base timestamp, unless the batch [may lack a deletion](may_lack_deletion) already.
+pub(super) fn erased_batch(header: &BatchHeader) -> Bytes {
+    without_records(header, if may_lack_deletion(header) { NO_TIMESTAMP } else { header.base_timestamp })
+}
+
+/// Returns whether compaction may have removed an expired tombstone or transaction marker from a batch.
+///
+/// Such a batch keeps its delete horizon (KIP-534). With its last record, it loses its base timestamp instead, also in Apache Kafka.
+pub fn may_lack_deletion(header: &BatchHeader) -> bool {
+    match header.records_count {
+        0 => header.base_timestamp == NO_TIMESTAMP,
+        count => count <= header.last_offset_delta && header.delete_horizon_ms().is_some(),
+    }
+}
+
+fn without_records(header: &BatchHeader, base_timestamp: i64) -> Bytes {
     let header = BatchHeader {
         attributes: header.attributes & !(COMPRESSION_MASK | DELETE_HORIZON),
-        base_timestamp: NO_TIMESTAMP,
+        base_timestamp,
         records_count: 0,
         ..*header
     };

@@ -6,9 +6,8 @@ use std::ops::Range;
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{
-    BatchError, BatchHeader, KeptRecords, NO_LEADER_EPOCH, empty_batch, open_batch, records_with_ranges, verify,
-};
+use super::compact::erased_batch;
+use super::{BatchError, BatchHeader, KeptRecords, NO_LEADER_EPOCH, open_batch, records_with_ranges, verify};
 use crate::Uuid;
 use crate::messages::ErasureEntry;
 
@@ -128,7 +127,7 @@ impl ErasedRecords {
         }
         match kept.count() {
             count if count == header.records_count => Ok(None),
-            0 => Ok(Some(empty_batch(&header))),
+            0 => Ok(Some(erased_batch(&header))),
             _ => kept.rebuild(batch, &header, &payload, None).map(Some),
         }
     }

@@ -32,7 +32,7 @@ mod validate;
 
 pub use batch::{Batches, verify};
 pub use builder::BatchBuilder;
-pub use compact::{KeptRecords, empty_batch, records_with_ranges};
+pub use compact::{KeptRecords, empty_batch, may_lack_deletion, records_with_ranges};
 pub use control::{ControlRecord, ControlType, EndTxn, control_batch, end_txn_marker, read_end_txn};
 pub use edit::{set_base_offset_and_epoch, set_max_timestamp};
 pub use erase::{ErasedRecords, UNSEEN, key_hash};

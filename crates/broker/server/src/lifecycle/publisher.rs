@@ -513,6 +513,8 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
+        // The witness is not among these replicas. Its records begin after those that all brokers have.
+        log.set_all_in_sync(known.replicas.iter().all(|id| known.isr.contains(id)));
         let role = Role::of(&committed.image, (topic.id, number), known, settings, &self.config.load());
         Ok(Some(self.replicas.assign((topic.id, number), log, directory, &role)?))
     }

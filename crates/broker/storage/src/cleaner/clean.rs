@@ -74,6 +74,8 @@ pub(super) struct Cleaning<'a> {
     pub(super) dirty_part: DirtyPart,
     /// Number of truncations of the log before its dirty part was determined.
     pub(super) truncation_count: u64,
+    /// Whether the log had to keep its tombstones and markers after its dirty part was determined.
+    pub(super) keeps_deletions: bool,
     pub(super) settings: &'a CleanerSettings,
     /// The current time in milliseconds.
     pub(super) now_ms: i64,
@@ -243,7 +245,8 @@ impl Cleaning<'_> {
             now_ms: self.now_ms,
             delete_retention_ms: self.log.config().compaction.delete_retention_ms,
             end_offset,
-            has_copy: self.log.has_copy(),
+            keeps_deletions: self.keeps_deletions,
+            keeps_epoch_starts: self.log.latest_epoch() > Some(0),
         };
         self.log.remove_snapshots_with_transactions(end_offset)?;
         let mut filter = Filter::new(map, &producers, self.transactions(i64::MIN)?, round);
@@ -368,7 +371,10 @@ impl Cleaning<'_> {
     fn replace(&self, group: &[Inactive], cleaned: &Segment) -> Result<(), CleanError> {
         let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
         let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
-        let replaced = match originals.iter().all(|original| self.log.holes_of(original).is_empty()) {
+        let are_whole = originals.iter().all(|original| self.log.holes_of(original).is_empty());
+        // A copy that has begun meanwhile can have a value that this cleaning removes together with its tombstone.
+        let has_new_copy = !self.keeps_deletions && self.log.keeps_deletions();
+        let replaced = match are_whole && !has_new_copy {
             true => self.log.replace_segments(&originals, cleaned, end_offset, self.truncation_count),
             false => Err(CleanError::Canceled),
         };

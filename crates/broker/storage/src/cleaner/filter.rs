@@ -3,7 +3,8 @@
 use bytes::Bytes;
 use host::HashMap;
 use protocol::records::{
-    BatchError, BatchHeader, KeptRecords, RecordRef, empty_batch, open_batch, read_end_txn, records_with_ranges,
+    BatchError, BatchHeader, KeptRecords, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, RecordRef,
+    empty_batch, open_batch, read_end_txn, records_with_ranges,
 };
 
 use super::offset_map::OffsetMap;
@@ -21,14 +22,21 @@ pub(super) struct CleaningRound {
     pub(super) delete_retention_ms: i64,
     /// End of the cleaned part, exclusive.
     pub(super) end_offset: i64,
-    /// Whether the log is being copied to another log directory. The copy can have older records, so it needs all tombstones and markers.
-    pub(super) has_copy: bool,
+    /// Whether another replica or a copy may still need the tombstones and markers.
+    pub(super) keeps_deletions: bool,
+    /// Whether the log has a leader epoch above 0. No record can diverge before epoch 0, so any of its batches can stand for its start.
+    pub(super) keeps_epoch_starts: bool,
 }
 
 impl CleaningRound {
     /// Returns whether the tombstones or the marker of a batch can be removed.
     fn has_expired(&self, header: &BatchHeader) -> bool {
-        !self.has_copy && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
+        !self.keeps_deletions && header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms)
+    }
+
+    /// No horizon begins while a replica is behind. That replica would copy an expired one, and leave its readers no time.
+    fn new_horizon_ms(&self) -> Option<i64> {
+        (!self.keeps_deletions).then(|| self.now_ms.saturating_add(self.delete_retention_ms))
     }
 }
 
@@ -51,6 +59,8 @@ pub(super) struct Filter<'a> {
     round: CleaningRound,
     transactions: CleanedTransactions,
     kept: KeptRecords,
+    /// The leader epoch of the previous batch.
+    leader_epoch: i32,
 }
 
 /// The decision about a batch, based on its transaction.
@@ -70,7 +80,7 @@ impl<'a> Filter<'a> {
         round: CleaningRound,
     ) -> Filter<'a> {
         let kept = KeptRecords::default();
-        Filter { map, producers, round, transactions, kept }
+        Filter { map, producers, round, transactions, kept, leader_epoch: NO_LEADER_EPOCH }
     }
 
     /// Keeps all tombstones and markers from now on. Unreadable batches are kept, and their records would become visible again.
@@ -100,6 +110,7 @@ impl<'a> Filter<'a> {
         } else {
             self.filter_records(header, batch, verdict.is_idle_marker)?
         };
+        self.leader_epoch = header.partition_leader_epoch;
         Ok((outcome, verdict.index_entry))
     }
 
@@ -117,7 +128,9 @@ impl<'a> Filter<'a> {
     }
 
     fn without_records(&self, header: &BatchHeader) -> Outcome {
+        let begins_epoch = header.partition_leader_epoch > self.leader_epoch;
         match (self.must_keep_header(header), header.records_count) {
+            (false, _) if begins_epoch && self.round.keeps_epoch_starts => epoch_start(header),
             (false, _) => Outcome::Removed,
             (true, 0) => Outcome::Unchanged,
             (true, _) => Outcome::Changed(empty_batch(header)),
@@ -153,7 +166,7 @@ impl<'a> Filter<'a> {
             return Ok(self.without_records(header));
         }
         let unmarked = header.delete_horizon_ms().is_none() && (has_tombstone || is_idle_marker);
-        let horizon = unmarked.then(|| self.round.now_ms.saturating_add(self.round.delete_retention_ms));
+        let horizon = self.round.new_horizon_ms().filter(|_| unmarked);
         if horizon.is_none() && self.kept.count() == header.records_count && !is_legacy {
             return Ok(Outcome::Unchanged);
         }
@@ -184,6 +197,26 @@ impl<'a> Filter<'a> {
         let expired = || !self.transactions.has_unreadable() && self.round.has_expired(header);
         (record.value.is_some() || !expired()) && self.map.get(key).is_none_or(|last| offset >= last)
     }
+}
+
+/// Returns whether a batch has only its offsets and its leader epoch left. It can have belonged to any producer.
+pub(crate) fn is_placeholder(header: &BatchHeader) -> bool {
+    header.records_count == 0 && !header.has_producer_id()
+}
+
+/// Keeps the place of a leader epoch's first batch, because a copy of the log learns the epochs only from its batches. Drops the producer,
+/// whose state and transaction marker would otherwise stay for ever.
+fn epoch_start(header: &BatchHeader) -> Outcome {
+    if is_placeholder(header) {
+        return Outcome::Unchanged;
+    }
+    Outcome::Changed(empty_batch(&BatchHeader {
+        attributes: 0,
+        producer_id: NO_PRODUCER_ID,
+        producer_epoch: NO_PRODUCER_EPOCH,
+        base_sequence: NO_SEQUENCE,
+        ..*header
+    }))
 }
 
 #[cfg(test)]

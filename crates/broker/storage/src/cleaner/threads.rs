@@ -168,6 +168,7 @@ impl Cleaner {
             log: &chosen.log,
             dirty_part: chosen.dirty_part,
             truncation_count: chosen.truncation_count,
+            keeps_deletions: chosen.log.keeps_deletions(),
             settings: &settings,
             now_ms: self.host.clock.now_ms(),
             secret,

@@ -41,10 +41,19 @@ impl Log {
         self.counts.last_append_ms().or_else(|| self.newest_timestamp())
     }
 
-    /// Returns the largest timestamp of the last batch or of the last segment, if it is in memory.
+    /// Returns the largest timestamp of the last batch, or of the last segment that has one in memory.
     pub fn newest_timestamp(&self) -> Option<i64> {
         let in_tail = self.tail.read().newest_timestamp();
-        in_tail.or_else(|| self.segments.read().iter().rev().find(|segment| segment.size() > 0)?.known_max_timestamp())
+        in_tail.or_else(|| self.segments.read().iter().rev().find_map(|segment| segment.known_max_timestamp()))
+    }
+
+    /// Reads the newest timestamp if the active segment is empty, as after an erasure or a repair. Blocks on disk I/O.
+    pub(super) fn load_newest_timestamp(&self) {
+        let last = self.segments.read().iter().rfind(|segment| segment.size() > 0).cloned();
+        if let Some(sealed) = last.filter(|segment| !segment.is_writable()) {
+            // After an error, the timestamp stays unknown.
+            let _ = sealed.max_timestamp();
+        }
     }
 
     /// Returns the first offset in memory, and the timestamp of its batch. Reads below this offset need a segment file.

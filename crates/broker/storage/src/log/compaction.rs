@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use host::HashMap;
 use protocol::Uuid;
-use protocol::records::{BatchHeader, Batches, verify};
+use protocol::records::{BatchHeader, Batches, may_lack_deletion, verify};
 
 use super::Log;
 use super::destage::DestageState;
@@ -33,6 +33,17 @@ impl Log {
             && self.id.topic_id != Uuid::METADATA_TOPIC_ID
     }
 
+    /// Notes whether all assigned replicas are in sync. Only then does compaction remove tombstones and transaction markers. An opened
+    /// log assumes that they are not, until this call or [`become_leader`](Log::become_leader).
+    pub fn set_all_in_sync(&self, are_all_in_sync: bool) {
+        self.status.set_all_in_sync(are_all_in_sync);
+    }
+
+    /// Returns whether a replica or a copy in another log directory can have a record without its tombstone or marker.
+    pub(crate) fn keeps_deletions(&self) -> bool {
+        !self.status.are_all_in_sync() || self.has_copy()
+    }
+
     /// Cancels a cleaning if a truncation has begun since `truncation_count` was read. Truncated records must not replace older values.
     pub(crate) fn check_not_truncated(&self, truncation_count: u64) -> Result<(), CleanError> {
         if self.is_truncated_since(truncation_count) { Err(CleanError::Canceled) } else { Ok(()) }
@@ -58,11 +69,14 @@ impl Log {
         }
     }
 
-    /// Returns whether compaction has removed an offset between the end of this log and the end of the leader's next `records`.
+    /// Returns whether compaction may have removed a tombstone or a marker between the end of this log and the end of the leader's next
+    /// `records`. An erasure alone never causes this, because it keeps each header.
     pub fn misses_compacted_records(&self, records: &[u8]) -> bool {
         let (mut next, mut batches) = (self.log_end_offset(), Batches::new(records).map_while(Result::ok));
-        let found =
-            batches.find(|(header, _)| lacks_offset(header, std::mem::replace(&mut next, header.next_offset())));
+        let found = batches.find(|(header, _)| {
+            let expected = std::mem::replace(&mut next, header.next_offset());
+            header.base_offset > expected || may_lack_deletion(header)
+        });
         found.is_some_and(|(_, batch)| self.may_be_compacted() && verify(batch).is_ok())
     }
 
@@ -156,7 +170,6 @@ impl Log {
         self.check_not_truncated(truncation_count)?;
         let position = self.position_of(originals).filter(|_| self.is_cleanable()).ok_or(CleanError::Canceled)?;
         let sealed = Segment::sealed(self.partition_dir.clone(), cleaned.base_offset(), cleaned.size(), end_offset);
-        sealed.take_max_timestamp_of(cleaned);
         self.swap_in(&mut state, position, cleaned, sealed)
     }
 
@@ -187,6 +200,7 @@ impl Log {
         sealed: Segment,
     ) -> Result<(), CleanError> {
         let (originals, end_offset) = (self.segments.read()[position.clone()].to_vec(), sealed.next_offset());
+        sealed.take_max_timestamp_of(cleaned);
         cleaned.seal()?;
         replace_files(&self.partition_dir, &originals, cleaned).map_err(CleanError::Replace)?;
         self.segments.write().splice(position, [Arc::new(sealed)]);

@@ -97,9 +97,8 @@ impl Log {
         }
     }
 
-    /// Returns whether a copy in another log directory has begun. A cleaning that began earlier does not harm the copy: it removes only
-    /// tombstones and markers whose records an earlier cleaning has removed.
-    pub(crate) fn has_copy(&self) -> bool {
+    /// Returns whether a copy in another log directory has begun.
+    pub(super) fn has_copy(&self) -> bool {
         self.moving.copy.lock().upgrade().is_some_and(|copy| !copy.is_deleted())
     }
 

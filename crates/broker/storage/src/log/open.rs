@@ -440,6 +440,7 @@ impl Log {
             log.mark_dirty();
         }
         log.suspect_marked(&files.entries);
+        log.load_newest_timestamp();
         // A broker can have more partitions than file descriptors.
         log.segments.read().iter().for_each(|segment| segment.release_file());
         Ok((log, recovery))

@@ -9,6 +9,7 @@ use protocol::records::{BatchHeader, Batches, EndTxn, read_end_txn, verify};
 use super::destage::DestageState;
 use super::{Log, Writer};
 use crate::StorageError;
+use crate::cleaner::is_placeholder;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::{names, store_whole};
 use crate::producers::Producers;
@@ -261,7 +262,7 @@ pub(super) fn is_current(entries: &[ProducerEntry], offset: i64, segments: &[Arc
 fn batch_with(offset: i64, segments: &[Arc<Segment>]) -> Result<Option<BatchHeader>, SegmentError> {
     let Some(segment) = segments.iter().rfind(|segment| segment.base_offset() <= offset) else { return Ok(None) };
     let located = segment.borrow_file(|| segment.locate(offset, segment.size()))?;
-    Ok(located.map(|it| it.header).filter(|batch| batch.base_offset <= offset))
+    Ok(located.map(|it| it.header).filter(|batch| batch.base_offset <= offset && !is_placeholder(batch)))
 }
 
 /// Removes snapshots above an offset. After a crash, they may not match the remaining records.

@@ -11,6 +11,7 @@ use super::flush::sync_segment;
 use super::open::LogRecovery;
 use super::{Log, Writer};
 use crate::StorageError;
+use crate::cleaner::is_placeholder;
 use crate::journal::{EntryKind, ReadEntry};
 
 /// The journal entries of a log.
@@ -149,13 +150,12 @@ impl Replay {
 
 /// Returns whether a batch in a segment is the same as one in the journal. In an inactive segment, it can be compacted.
 fn is_same(journalled: &BatchHeader, stored: &BatchHeader, is_inactive: bool) -> bool {
-    let place = |header: &BatchHeader| {
-        let BatchHeader { partition_leader_epoch, producer_id, producer_epoch, base_sequence, .. } = *header;
-        // Some batches of old formats have no valid base offset.
-        (header.last_offset(), partition_leader_epoch, producer_id, producer_epoch, base_sequence)
-    };
+    // Some batches of old formats have no valid base offset.
+    let place = |header: &BatchHeader| (header.last_offset(), header.partition_leader_epoch);
+    let producer = |header: &BatchHeader| (header.producer_id, header.producer_epoch, header.base_sequence);
+    let has_same_producer = producer(journalled) == producer(stored) || is_placeholder(stored);
     let is_compacted = is_inactive && stored.records_count <= journalled.records_count;
-    place(journalled) == place(stored) && (journalled.crc == stored.crc || is_compacted)
+    place(journalled) == place(stored) && has_same_producer && (journalled.crc == stored.crc || is_compacted)
 }
 
 impl Log {

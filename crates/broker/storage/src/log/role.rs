@@ -16,6 +16,7 @@ impl Log {
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         // No other replica can restore missing first segments.
         self.missing_start().inspect(|hole| self.raise_start(hole.offsets.end));
+        self.set_all_in_sync(true);
         self.lead(leader_epoch, false)
     }
 

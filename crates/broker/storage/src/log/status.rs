@@ -12,6 +12,7 @@ pub(super) struct Status {
     broken: AtomicBool,
     has_role: AtomicBool,
     has_consumers: AtomicBool,
+    are_all_in_sync: AtomicBool,
     shares_unflushed: AtomicBool,
     /// The leader epoch after the spent one, or 0.
     unspent_epoch: AtomicI64,
@@ -68,6 +69,14 @@ impl Status {
 
     pub(super) fn set_has_consumers(&self, has_consumers: bool) {
         self.has_consumers.store(has_consumers, Ordering::Relaxed);
+    }
+
+    pub(super) fn are_all_in_sync(&self) -> bool {
+        self.are_all_in_sync.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_all_in_sync(&self, are_all_in_sync: bool) {
+        self.are_all_in_sync.store(are_all_in_sync, Ordering::Release);
     }
 
     pub(super) fn shares_unflushed(&self) -> bool {

@@ -342,3 +342,47 @@ proptest! {
         sim::Schedule::run(seed, 8, || run_steps(steps, seed, direct));
     }
 }
+
+#[sim::test]
+fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    for leader_epoch in [3, 4, 6, 7] {
+        running.log.become_leader(leader_epoch).unwrap();
+        for _ in 0..30 {
+            let builder = protocol::records::BatchBuilder::new(0, Compression::None);
+            let batch = builder.append(NOW_MS, Some(b"key"), Some(&[0; 100]), &[]).build();
+            running.log.append(batch, storage::AppendInfo { leader_epoch, ..info() }).unwrap().position.wait().unwrap();
+        }
+    }
+    running.dir.checkpoint().unwrap();
+    assert!(running.clean_all()[0].end_offset > 100);
+    let epochs = running.log.epochs();
+    running.dir.close().unwrap();
+    disk.remove_file(&running.log.dir().join("leader-epoch-checkpoint")).unwrap();
+    drop(running);
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert_eq!(dir.logs()[0].epochs(), epochs);
+}
+
+#[sim::test]
+fn an_opened_log_keeps_expired_tombstones_until_it_knows_that_all_replicas_are_in_sync() {
+    for are_in_sync in [false, true] {
+        let (disk, mut keys) = (SimDisk::new(), Keys::default());
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        running.append(&mut keys, Compression::None, &[("deleted".to_owned(), None)]);
+        fill(&running, &mut keys, 30, 10);
+        running.clean_all();
+        fill(&running, &mut keys, 30, 10);
+        running.dir.close().unwrap();
+        drop(running);
+        let host = crate::compaction_support::host_at(&disk, 2, NOW_MS + compacted().compaction.delete_retention_ms);
+        let (dir, _) = storage::LogDir::open(host.clone(), Path::new(DIR), small_options()).unwrap();
+        let log = dir.create_log(&id("t", 0), compacted()).unwrap();
+        if are_in_sync {
+            log.set_all_in_sync(true);
+        }
+        assert!(storage::Cleaner::new(host, vec![dir.clone()], || settings(false)).clean_filthiest().is_some());
+        assert_eq!(read_records(&log).iter().any(|(_, key, _)| key == "deleted"), !are_in_sync);
+    }
+}

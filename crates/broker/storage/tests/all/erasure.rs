@@ -12,7 +12,7 @@ use protocol::messages::ErasureEntry;
 use protocol::records::{BatchBuilder, Batches, ErasedRecords, key_hash, records, set_base_offset_and_epoch};
 use storage::{ErasedTopic, ErasureError, Log, LogDir, Offer, OffsetSpec};
 
-use crate::compaction_support::{file_names, read_records};
+use crate::compaction_support::{compacted, file_names, read_records};
 use crate::support::*;
 
 const END: i64 = 180;
@@ -254,4 +254,34 @@ fn a_power_failure_at_any_change_of_the_disk_loses_no_other_record_and_restores_
         is_complete
     };
     assert!((0..1_000).find(completes) > Some(25));
+}
+
+#[sim::test]
+fn a_follower_does_not_take_an_unknown_erasure_for_compaction() {
+    let ((leader_dir, leader), (_dir, follower)) = (filled(&SimDisk::new()), opened(&SimDisk::new()));
+    follower.update_config(compacted());
+    erase(&leader_dir, &[1, 3, 4, 5].map(entry)).unwrap();
+    let batches = Vec::from_iter(read_all(&leader, 0).into_iter().map(|(_, batch)| batch));
+    assert!(!follower.misses_compacted_records(&batches.concat()));
+    assert!(follower.misses_compacted_records(&batches[1..].concat()));
+}
+
+#[sim::test]
+fn a_log_knows_its_newest_timestamp_after_an_erasure_and_a_restart() {
+    let disk = SimDisk::new();
+    let (dir, log) = filled(&disk);
+    erase(&dir, &[entry(END - 2)]).unwrap();
+    assert_eq!(log.newest_timestamp(), Some(NOW_MS + END - 1));
+    dir.close().unwrap();
+    drop((dir, log));
+    let (_dir, log) = opened(&disk);
+    assert_eq!(log.newest_timestamp(), Some(NOW_MS + END - 1));
+}
+
+#[sim::test]
+fn an_erasure_completes_after_the_segment_of_its_record_was_deleted() {
+    let (dir, log) = filled(&SimDisk::new());
+    dir.checkpoint().unwrap();
+    log.advance_log_start(END).unwrap();
+    erase(&dir, &Vec::from_iter((0..END).map(entry))).unwrap();
 }

@@ -1,24 +1,31 @@
-//! A node is away while the other replicas of a topic remove tombstones and markers. At the end, all replicas must have the same keys.
+//! A replica is away or copies slowly for longer than `delete.retention.ms`. No deleted key and no aborted record may return.
 
 use std::cell::Cell;
+use std::path::Path;
 use std::time::Duration;
 
+use host::Disk;
+use host::sim::DiskSpeed;
 use host::threads::uptime;
 use protocol::messages::ProduceRequest;
 use protocol::messages::create_topics_request::CreatableTopic;
 
 use super::Cluster;
+use super::bad_machines::scenario;
 use super::connections::{Connections, succeeded};
 use super::events::Event;
 use super::features::{Feature, Features};
+use super::layout::Layout;
 use super::stored::StoredLog;
 use super::transactions::Producer;
 use crate::support::produce;
-use crate::world::now_ms;
+use crate::world::{DATA, now_ms};
 
 pub const KEYS_TOPIC: &str = "keys";
 /// A marker needs a session timeout, three cleanings and `delete.retention.ms` to vanish.
 const ABSENCE: Duration = Duration::from_secs(12);
+/// After the faults, these writes cause the cleanings that remove the tombstone.
+const LAST_WRITES: usize = 12;
 
 #[derive(Clone, Copy, Default, PartialEq)]
 enum Stage {
@@ -32,7 +39,17 @@ enum Stage {
 
 /// Connects the fault with its client. A run has at most one absence.
 #[derive(Default)]
-pub struct Absence(Cell<Stage>);
+pub struct Absence {
+    stage: Cell<Stage>,
+    /// Whether the client's clock is so far ahead that the records of the absent replica look new at its return.
+    pub is_clock_ahead: Cell<bool>,
+    /// The number of further keys, which prolong a copy.
+    further_keys: Cell<usize>,
+    /// Whether the value was acknowledged. Otherwise it can arrive after its tombstone.
+    has_value: Cell<bool>,
+    /// A wrong clock or damage can delay the cleaner, so only chosen faults demand that the tombstone vanishes.
+    pub expects_removal: Cell<bool>,
+}
 
 impl Absence {
     pub fn creatable() -> CreatableTopic {
@@ -40,29 +57,36 @@ impl Absence {
         Features::compaction().topic(KEYS_TOPIC, 1, &settings)
     }
 
-    /// Any write can fail, because the check only compares the replicas.
     pub async fn run(&self, mut connections: Connections<'_>) {
         let (clients, connections) = (connections.clients, &mut connections);
         // A power failure can remove an empty log.
         connections.retry(async |connections| write(connections, None, "filler", Some("value")).await).await;
-        while self.0.get() == Stage::Idle {
+        while self.stage.get() == Stage::Idle {
             if !clients.continues_after(400).await {
                 return;
             }
         }
-        write(connections, None, "deleted", Some("value")).await;
+        self.has_value.set(write(connections, None, "deleted", Some("value")).await.is_some());
         let producer = Producer::start(connections, KEYS_TOPIC).await;
         write(connections, Some(producer), "aborted", Some("value")).await;
-        self.0.set(Stage::Prepared);
-        while self.0.get() == Stage::Prepared {
+        for key in 0..self.further_keys.get() {
+            write(connections, None, &key.to_string(), Some("value")).await;
+        }
+        self.stage.set(Stage::Prepared);
+        while self.stage.get() == Stage::Prepared {
             clients.pause(100).await;
         }
         // This aborts the transaction.
         Producer::start(connections, KEYS_TOPIC).await;
         connections.retry(async |connections| write(connections, None, "deleted", None).await).await;
-        while self.0.get() == Stage::Absent {
+        while self.stage.get() == Stage::Absent {
             write(connections, None, "filler", Some("value")).await;
             clients.pause(600).await;
+        }
+        while clients.continues_after(400).await {}
+        for _ in 0..LAST_WRITES {
+            write(connections, None, "filler", Some("value")).await;
+            tokio::time::sleep(Duration::from_millis(350)).await;
         }
         connections.retry(async |connections| write(connections, None, "filler", Some("value")).await).await;
     }
@@ -81,7 +105,8 @@ async fn write(
         Some(producer) => clients.builder().producer(producer.id, producer.epoch, 0).transactional(),
         None => clients.builder(),
     };
-    let batch = builder.append(now_ms(), Some(key.as_bytes()), value.map(str::as_bytes), &[]).build();
+    let ahead_ms = if clients.absence.is_clock_ahead.get() { ABSENCE.as_millis() as i64 } else { 0 };
+    let batch = builder.append(now_ms() + ahead_ms, Some(key.as_bytes()), value.map(str::as_bytes), &[]).build();
     let transactional_id = producer.map(|_| KEYS_TOPIC.to_owned());
     let request = ProduceRequest { timeout_ms: 1_000, transactional_id, ..produce(KEYS_TOPIC, 0, batch) };
     let error_code = connections.request(leader, &request, 12).await?.responses[0].partition_responses[0].error_code;
@@ -91,7 +116,7 @@ async fn write(
 impl Cluster<'_> {
     /// A paused node returns with outdated metadata, in which it is still in sync.
     pub(super) fn stay_away(&mut self, index: usize, is_paused: bool) {
-        let stage = &self.clients.absence.0;
+        let stage = &self.clients.absence.stage;
         if !self.clients.has(Feature::Compaction) || stage.get() != Stage::Idle {
             return;
         }
@@ -111,10 +136,53 @@ impl Cluster<'_> {
         for log in replicas {
             let (content, first) = (log.content(), replicas[0]);
             assert_eq!(content.table(), first.content().table(), "the keys differ: {} and {}", log.name, first.name);
+            let (absence, table) = (&self.clients.absence, content.table());
+            let row = |key: &'static str| table.get(&Some(key.into()));
+            assert!(row("deleted").is_none() || !absence.has_value.get(), "{} has the deleted key", log.name);
+            assert!(row("aborted").is_none_or(|(_, is_open)| *is_open), "{} has the aborted record", log.name);
             let has_key = content.records.values().any(|(_, record)| record.key.as_deref() == Some(b"deleted"));
+            assert!(!has_key || !absence.expects_removal.get(), "{} keeps the tombstone", log.name);
             self.clients
                 .events
-                .add_if(self.clients.absence.0.get() == Stage::Returned && !has_key, Event::RemovedTombstone);
+                .add_if(self.clients.absence.stage.get() == Stage::Returned && !has_key, Event::RemovedTombstone);
         }
     }
+}
+
+fn three_brokers() -> Layout {
+    let mut layout = Layout::of(1..=1, 2..=4);
+    layout.features = Features::compaction();
+    layout
+}
+
+#[test]
+fn an_absent_replica_whose_records_look_new_misses_no_deletion() {
+    scenario(three_brokers(), |cluster| {
+        cluster.clients.absence.is_clock_ahead.set(true);
+        cluster.clients.absence.expects_removal.set(true);
+        cluster.warm_up();
+        cluster.stay_away(3, true);
+    });
+}
+
+#[test]
+fn a_slow_copy_misses_no_deletion() {
+    let mut layout = three_brokers();
+    layout.features.settings.push(("replica.fetch.max.bytes", "1"));
+    scenario(layout, |cluster| {
+        let absence = &cluster.clients.absence;
+        absence.further_keys.set(60);
+        cluster.warm_up();
+        absence.stage.set(Stage::Preparing);
+        cluster.run_until("the keys are written", |_| absence.stage.get() == Stage::Prepared);
+        cluster.replace(3, uptime());
+        let disk = cluster.nodes[3].disk.clone();
+        cluster.run_until("the copy begins", |_| disk.exists(&Path::new(DATA).join("keys-0")));
+        cluster.run_for(Duration::from_millis(500));
+        disk.set_speed(DiskSpeed { flush: Duration::from_millis(400), ..DiskSpeed::default() });
+        absence.stage.set(Stage::Absent);
+        cluster.run_for(ABSENCE);
+        absence.stage.set(Stage::Returned);
+        cluster.nodes[3].repair_disk();
+    });
 }

@@ -131,6 +131,7 @@ impl Cluster<'_> {
             let Some(refused_ms) = records_of(batch).find_map(|record| refusals.get(&record.value?)) else { continue };
             let continues = |(later, _): &(BatchHeader, Bytes)| {
                 later.partition_leader_epoch == header.partition_leader_epoch
+                    && later.base_offset >= header.base_offset
                     && !later.is_control()
                     && later.max_timestamp > *refused_ms
             };

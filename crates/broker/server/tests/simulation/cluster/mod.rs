@@ -65,7 +65,10 @@ const RECOVERY_MAX: Duration = Duration::from_secs(90);
 
 /// Runs a cluster through its faults, and checks it. `settings` are additional settings of all nodes.
 fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
-    simulate_faults(seed, layout_of(seed), settings, |cluster| cluster.run_faults())
+    simulate_faults(seed, layout_of(seed), settings, |cluster| {
+        cluster.clients.absence.is_clock_ahead.set(seed % 11 < 5);
+        cluster.run_faults();
+    })
 }
 
 /// Like [`simulate`], with clients of the schema registry.

@@ -10,7 +10,7 @@ use storage::files::names;
 use super::Cluster;
 use super::bad_machines::scenario;
 use super::events::Event;
-use super::features::Features;
+use super::features::{Feature, Features};
 use super::layout::Layout;
 use crate::world::DATA;
 
@@ -95,12 +95,36 @@ fn a_witness_joins_although_its_links_fail_again_and_again() {
 }
 
 #[test]
-fn a_broker_that_has_missed_tombstones_copies_its_log_beside_a_witness() {
+fn tombstones_wait_for_an_absent_broker_but_not_for_the_witness() {
     let mut layout = Layout::with_witness();
     layout.features = Features::compaction();
     scenario(layout, |cluster| {
         cluster.warm_up();
+        cluster.clients.absence.expects_removal.set(true);
         cluster.stay_away(BROKERS[1], false);
+        cluster.run_for(Duration::from_secs(3));
+    });
+}
+
+#[test]
+fn a_broker_follows_the_witness_after_an_erasure_in_a_compacted_topic() {
+    let mut layout = Layout::with_witness();
+    layout.features = Features::compaction();
+    layout.features.enable(Feature::Erasures);
+    // The records of the absent broker look old, and the cleaner removes nothing.
+    layout.features.settings = vec![("log.cleaner.delete.retention.ms", "1000"), ("log.cleaner.backoff.ms", "600000")];
+    scenario(layout, |cluster| {
+        let ([absent, last], history) = (BROKERS, &cluster.clients.history);
+        cluster.warm_up();
+        cluster.kill(absent, Duration::MAX);
+        cluster.await_writes();
+        let new = (0, history.end_offset(0))..(1, 0);
+        cluster.run_until("a new record is erased", |_| history.erased.borrow().iter().any(|it| new.contains(it)));
+        cluster.await_writes();
+        cluster.kill(last, Duration::MAX);
+        cluster.nodes[absent].down_until = uptime();
+        cluster.await_writes();
+        cluster.nodes[last].down_until = uptime();
     });
 }
 

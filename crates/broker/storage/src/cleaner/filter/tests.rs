@@ -25,7 +25,7 @@ fn fill(mut builder: BatchBuilder, rows: Rows<'_>) -> Bytes {
 
 fn marker(offset: i64, producer_id: i64, committed: bool) -> Bytes {
     let mut marker = end_txn_marker(100, producer_id, 0, committed, 3).to_vec();
-    set_base_offset_and_epoch(&mut marker, offset, 1);
+    set_base_offset_and_epoch(&mut marker, offset, NO_LEADER_EPOCH);
     marker.into()
 }
 
@@ -44,11 +44,19 @@ struct Case {
     aborted: Vec<AbortedTransaction>,
     now_ms: i64,
     end_offset: i64,
+    keeps_deletions: bool,
 }
 
 impl Case {
     fn of(map: OffsetMap) -> Case {
-        Case { map, producers: HashMap::default(), aborted: Vec::new(), now_ms: NOW_MS, end_offset: NOWHERE }
+        Case {
+            map,
+            producers: HashMap::default(),
+            aborted: Vec::new(),
+            now_ms: NOW_MS,
+            end_offset: NOWHERE,
+            keeps_deletions: false,
+        }
     }
 
     fn run(&self, batches: &[Bytes]) -> Vec<Outcome> {
@@ -56,7 +64,8 @@ impl Case {
             now_ms: self.now_ms,
             delete_retention_ms: RETENTION_MS,
             end_offset: self.end_offset,
-            has_copy: false,
+            keeps_deletions: self.keeps_deletions,
+            keeps_epoch_starts: true,
         };
         let transactions = CleanedTransactions::new(self.aborted.clone());
         let mut filter = Filter::new(&self.map, &self.producers, transactions, round);
@@ -166,4 +175,42 @@ fn a_commit_marker_is_kept_as_long_as_a_record_of_its_transaction() {
     let outdated = transactional(10, 9, &[("a", Some("1"))]);
     assert_eq!(case.run(&[outdated, commit.clone()]), [Outcome::Removed, Outcome::Unchanged]);
     assert!(verify(&changed(&case.one(&commit))).expect("a batch").delete_horizon_ms().is_some());
+}
+
+#[test]
+fn tombstones_and_markers_neither_expire_nor_get_a_horizon_while_a_replica_needs_them() {
+    for batch in [keyed(10, Compression::None, &[("a", None)]), marker(13, 9, false)] {
+        let mut case = Case::of(map(&[("a", 10)], 50));
+        let marked = changed(&case.one(&batch));
+        case.now_ms += RETENTION_MS;
+        case.keeps_deletions = true;
+        assert_eq!([case.one(&batch), case.one(&marked)], [Outcome::Unchanged, Outcome::Unchanged]);
+    }
+}
+
+#[test]
+fn the_first_batch_of_a_leader_epoch_leaves_a_header_that_keeps_no_marker() {
+    let case = Case::of(map(&[("a", 40)], 50));
+    let outcomes = case.run(&[(10, 0), (11, 0), (12, 2)].map(|(offset, epoch)| {
+        let mut batch = transactional(offset, 9, &[("a", Some("1"))]).to_vec();
+        set_base_offset_and_epoch(&mut batch, offset, epoch);
+        Bytes::from(batch)
+    }));
+    assert_eq!(outcomes[1], Outcome::Removed);
+    let header = verify(&changed(&outcomes[2])).expect("a batch");
+    assert_eq!((header.base_offset, header.partition_leader_epoch, header.records_count), (12, 2, 0));
+    let next = case.run(&[changed(&outcomes[0]), marker(13, 9, true)]);
+    assert_eq!(next[0], Outcome::Unchanged);
+    assert!(verify(&changed(&next[1])).expect("a batch").delete_horizon_ms().is_some());
+}
+
+#[test]
+fn a_batch_shows_that_it_has_lost_an_expired_tombstone() {
+    let lacks = |batch: &Bytes| protocol::records::may_lack_deletion(&verify(batch).expect("a batch"));
+    for rows in [&[("a", None)][..], &[("a", None), ("z", Some("1"))]] {
+        let mut case = Case { end_offset: 11, ..Case::of(map(&[], 50)) };
+        let marked = changed(&case.one(&keyed(10, Compression::None, rows)));
+        case.now_ms += RETENTION_MS;
+        assert_eq!([lacks(&marked), lacks(&changed(&case.one(&marked)))], [false, true]);
+    }
 }

@@ -42,9 +42,12 @@ impl Partition {
         let Some(appended) = self.model.batch_from(found.base_offset) else {
             panic!("{}: nothing was appended at {}", self.id, found.base_offset)
         };
+        // Compaction keeps the first header of a leader epoch without its producer.
+        let is_placeholder = self.config.compacted && found.records_count == 0 && !found.has_producer_id();
         let identity = |batch| {
             let header = header(batch);
-            (header.base_offset, header.last_offset(), header.partition_leader_epoch, header.producer_id)
+            let producer_id = (!is_placeholder).then_some(header.producer_id);
+            (header.base_offset, header.last_offset(), header.partition_leader_epoch, producer_id)
         };
         assert_eq!(identity(batch), identity(&appended.bytes), "{}: the offsets, epoch and producer", self.id);
         let is_compacted = || records_of(batch).iter().all(|record| appended.records.contains(record));
@@ -224,7 +227,11 @@ impl Partition {
         // As in Kafka, compaction protects only the newest batch of a producer, which a truncation can remove afterwards.
         let is_forgotten = |last: &BatchHeader| {
             self.model.truncated_producers.contains(&last.producer_id)
-                && found.batches.iter().all(|batch| header(batch).base_offset != last.base_offset)
+                && found
+                    .batches
+                    .iter()
+                    .map(|batch| header(batch))
+                    .all(|it| it.base_offset != last.base_offset || !it.has_producer_id())
         };
         let remembered = last_batches.values().filter(|last| !is_forgotten(last));
         let last: BTreeMap<_, _> = remembered.map(|header| (header.producer_id, header.last_sequence())).collect();

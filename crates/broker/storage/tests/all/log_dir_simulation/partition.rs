@@ -50,6 +50,7 @@ impl Partition {
         self.leader_epoch += 1;
         let lead = if self.has_followers { Log::lead_followers } else { Log::become_leader };
         lead(log, self.leader_epoch).expect("the leader epoch is new");
+        log.set_all_in_sync(true);
         log.raise_high_watermark(self.model.committed_end);
     }
 

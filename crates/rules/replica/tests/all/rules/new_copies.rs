@@ -106,12 +106,12 @@ fn a_follower_that_may_be_eligible_waits_at_a_gap_and_never_empties_its_log() {
 }
 
 #[test]
-fn a_new_copy_accepts_the_gaps_of_any_leader_until_it_is_in_sync() {
+fn a_new_copy_accepts_the_gaps_of_its_leader_until_it_is_in_sync() {
     let mut follower = out_of_sync();
     assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_ANEW);
     follower.truncated(now(2, 0), 5);
     assert_eq!(meets(&mut follower, now(3, 0), RECORDS, OLD), APPEND);
-    let next = |isr| PartitionState { leader: Some(3), ..next_epoch(isr, &[]) };
+    let next = |isr| next_epoch(isr, &[]);
     follower.role_changed(now(4, 5), &next(&[1, 3]));
     assert!(matches!(meets(&mut follower, now(5, 5), RECORDS, OLD), Effect::AppendFetched { .. }));
     follower.log_advanced(now(6, 10));
@@ -130,4 +130,23 @@ fn a_long_pause_restarts_a_new_copy_but_regular_pauses_do_not() {
         follower.log_advanced(now(start_ms, 10));
         assert_eq!(meets(&mut follower, now(start_ms + 9_000, 10), RECORDS, OLD), effect);
     }
+}
+
+#[test]
+fn a_new_copy_starts_anew_at_a_gap_if_another_broker_may_have_led() {
+    for (leader, leader_epoch) in [(Some(3), 6), (Some(1), 7)] {
+        let mut follower = out_of_sync();
+        assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_ANEW);
+        follower.truncated(now(2, 0), 5);
+        assert_eq!(meets(&mut follower, now(3, 0), RECORDS, OLD), APPEND);
+        follower.role_changed(now(4, 5), &PartitionState { leader, leader_epoch, ..next_epoch(&[1, 3], &[]) });
+        assert_eq!(meets(&mut follower, now(5, 5), RECORDS, OLD), Effect::StartAnew { offset: 0, leader_epoch });
+    }
+}
+
+#[test]
+fn a_broker_accepts_the_gaps_of_the_witness() {
+    let mut follower = out_of_sync();
+    follower.role_changed(now(1, 10), &PartitionState { leader: Some(3), witness: Some(3), ..next_epoch(&[3], &[]) });
+    assert_eq!(meets(&mut follower, now(2, 10), RECORDS, OLD), Effect::AppendFetched { leader_epoch: 6 });
 }
