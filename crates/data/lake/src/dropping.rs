@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::table::names;
 use crate::topics::is_topic_name;
 use crate::worker::tables::Kind;
-use crate::writer::{TOMBSTONE, stored_versions};
+use crate::writer::{TOMBSTONE, newest_version, stored_versions};
 
 /// How often the command competes with a busy writer for the next version.
 const ATTEMPTS_MAX: usize = 100;
@@ -26,6 +26,9 @@ pub async fn run(location: &str, flags: &DropFlags) -> std::result::Result<(), B
     let store = Store::open(location).map_err(|error| format!("cannot use --location {location}: {error}"))?;
     let (mut folders, mut files, mut bytes) = (Vec::new(), 0, 0);
     for folder in [Kind::Records, Kind::Errors].map(|kind| kind.location(&store, topic)) {
+        if let Err(error @ LakeError::OtherCase(_)) = newest_version(&store, &folder).await {
+            return Err(format!("the topic {topic} has no table: {error}").into());
+        }
         let stored = store.all_files(&folder).await?;
         (files, bytes) = (files + stored.len(), bytes + stored.values().sum::<u64>());
         folders.extend((!stored.is_empty()).then_some(folder));

@@ -94,7 +94,10 @@ pub async fn purge(shared: &Shared, topic: &Topic, grace_ms: i64, now_ms: i64) -
     for kind in [Kind::Records, Kind::Errors] {
         let location = kind.location(store, &topic.name);
         let stored = store.all_files(&location).await?;
-        let version = newest_version(store, &location).await?;
+        let version = match newest_version(store, &location).await {
+            Err(LakeError::OtherCase(_)) => continue,
+            version => version?,
+        };
         let marks = match &version {
             Some(version) => {
                 check_cluster(&version.metadata, &topic.cluster_id).map(|()| marks::load(&version.metadata))?

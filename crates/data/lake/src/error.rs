@@ -67,6 +67,11 @@ pub enum LakeError {
         "the table was written at `{0}`, and Iceberg stores absolute paths. Move it back, or delete it to fill it again"
     )]
     Moved(String),
+    #[error(
+        "the file system ignores case, and this folder belongs to the table at `{0}`. Use a --location that is case-sensitive, or \
+         keep a table for only one of the two topics"
+    )]
+    OtherCase(String),
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }

@@ -61,9 +61,15 @@ async fn read_version(store: &Store, location: &str, number: u64) -> Result<Vers
         read(store, &names::metadata_file(location, number), decode).await?.ok_or(LakeError::PartlyDropped)?;
     if metadata.location == location {
         Ok(Version { number, metadata })
+    } else if metadata.location.eq_ignore_ascii_case(location) && !location.ends_with(topic_of(&metadata.location)) {
+        Err(LakeError::OtherCase(metadata.location))
     } else {
         Err(LakeError::Moved(metadata.location))
     }
+}
+
+fn topic_of(location: &str) -> &str {
+    location.rsplit('/').next().unwrap_or(location)
 }
 
 async fn read<T>(store: &Store, path: &str, decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<T> {

@@ -9,7 +9,7 @@ use columns::PARTITION_ALIAS;
 use columns::property::{COMPLETE_AS_OF, INCOMPLETE_REASON, MISSING_OFFSETS};
 use tokio::time::timeout;
 
-use crate::error::Result;
+use crate::error::{LakeError, Result};
 use crate::iceberg::schema::id;
 use crate::table::names;
 use crate::topics::{Workers, is_topic_name};
@@ -84,7 +84,10 @@ async fn load_kind(topic: &str, kind: Kind, asked: Instant, workers: &Workers) -
         status.as_ref().filter(|status| status.records.is_some() && (status.covers(asked) || status.problem.is_none()));
     let table = match current {
         Some(status) => if kind == Kind::Records { &status.records } else { &status.errors }.as_deref().cloned(),
-        None => newest_version(store, &kind.location(store, topic)).await?,
+        None => match newest_version(store, &kind.location(store, topic)).await {
+            Err(LakeError::OtherCase(_)) if status.is_none() => None,
+            version => version?,
+        },
     };
     match (table, &status) {
         (None, Some(status)) if kind == Kind::Records => Err(io::Error::other(reason(Some(status))).into()),

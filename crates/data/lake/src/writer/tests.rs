@@ -74,3 +74,15 @@ async fn a_failed_write_is_a_conflict_only_for_a_writer_with_a_successor() {
         assert_eq!(matches!(writer.commit(0).await.unwrap_err(), LakeError::Conflict), has_successor);
     }
 }
+
+#[tokio::test]
+async fn a_topic_neither_opens_nor_drops_the_table_of_a_name_with_another_case() {
+    let directory = Directory::new();
+    let mut writer = directory.open("topics/orders").await.unwrap();
+    // Both names lead to one folder, as on a file system that ignores case.
+    std::os::unix::fs::symlink("orders", directory.folder.path().join("topics/Orders")).unwrap();
+    assert!(matches!(directory.open("topics/Orders").await, Err(LakeError::OtherCase(_))));
+    let flags = crate::flags::DropFlags { topic: "Orders".into(), execute: true, output: "json".into() };
+    crate::dropping::run(directory.store.location(), &flags).await.unwrap_err();
+    append(&mut writer, 1).await.unwrap();
+}
