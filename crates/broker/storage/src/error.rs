@@ -48,6 +48,18 @@ pub enum StorageError {
     /// The directory of the partition belongs to an older topic of the same name. Delete that one first.
     #[error("the directory of {0} belongs to another topic of the same name (the topic ids differ)")]
     OtherTopic(String),
+    /// The file system ignores case, and the directory of the partition belongs to another topic.
+    #[error(
+        "cannot create {}: the file system ignores case, and the topic `{other}` uses this directory. Put one of the two replicas \
+         on another broker or log directory with `yeoul reassign-partitions`",
+        dir.display()
+    )]
+    OtherCase {
+        /// The directory of the partition.
+        dir: PathBuf,
+        /// The name of the other topic.
+        other: Arc<str>,
+    },
     /// The files of the log could not be opened when the broker started.
     #[error("the log in {} could not be opened when the broker started: {reason}", dir.display())]
     Unopened {
@@ -133,6 +145,11 @@ impl StorageError {
     /// Returns whether the disk is full. That can pass while the broker runs; any other disk failure cannot.
     pub fn is_disk_full(&self) -> bool {
         self.disk_error().is_some_and(|error| is_full(error.kind()))
+    }
+
+    /// Returns whether a segment has a damaged batch. A retry fails too, until a repair or a new copy replaces the batch.
+    pub fn is_damaged_batch(&self) -> bool {
+        matches!(self, StorageError::Segment(error) if matches!(**error, SegmentError::Corrupt { .. }))
     }
 
     /// Returns whether the disk failed, so that the log directory must go offline.

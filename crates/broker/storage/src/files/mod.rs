@@ -4,7 +4,6 @@
 //! as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
-pub(crate) mod failed_flush;
 pub mod leader_epochs;
 mod line_file;
 pub mod meta_properties;
@@ -66,6 +65,12 @@ pub(crate) fn is_failure(error: &io::Error) -> bool {
     let is_missing = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
     let passes = is_full(error.kind()) || error.raw_os_error().is_some_and(|code| TOO_MANY_OPEN.contains(&code));
     !is_missing && !passes
+}
+
+/// Lets recovery read what the disk has. After a failed flush, Linux keeps the unwritten pages in its cache, and no later flush writes
+/// them. The previous process can have ended before it learned of that failure.
+pub(crate) fn evict_unwritten_pages(file: &dyn host::File) {
+    file.evict_pages(0..i64::MAX.unsigned_abs());
 }
 
 impl FileError {

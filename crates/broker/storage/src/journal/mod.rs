@@ -30,6 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use host::threads::{Condvar, Mutex, MutexGuard, channel};
 use host::{Disk, File, OpenMode, Random};
 use meter::{Histogram, HistogramReading, Scale};
@@ -67,7 +68,8 @@ pub(crate) struct JournalLimits {
 
 /// The journal of a log directory.
 pub struct Journal {
-    file: Arc<dyn File>,
+    /// Empty after a clean shutdown.
+    file: ArcSwapOption<Arc<dyn File>>,
     path: std::path::PathBuf,
     limits: JournalLimits,
     /// Held by the thread that writes. Acquire it before all other locks.
@@ -223,6 +225,16 @@ impl FoundJournal {
 }
 
 impl Journal {
+    fn with_file<T>(&self, work: impl FnOnce(&dyn File) -> std::io::Result<T>) -> std::io::Result<T> {
+        let file = self.file.load_full().ok_or(std::io::ErrorKind::NotFound)?;
+        work(&**file)
+    }
+
+    /// Closes the file before its removal. FUSE and NFS only rename an open file, so its folder would not be empty.
+    pub(crate) fn close_file(&self) {
+        self.file.store(None);
+    }
+
     /// Creates the journal. The caller must then start a thread with [`run`](Journal::run).
     pub(crate) fn new(parts: JournalParts, limits: JournalLimits, callbacks: JournalCallbacks) -> Journal {
         let JournalParts { file, path, superblock, ring, written, session, durable } = parts;
@@ -239,7 +251,7 @@ impl Journal {
             closing: false,
         };
         Journal {
-            file,
+            file: ArcSwapOption::from_pointee(file),
             path,
             limits,
             writer: Mutex::new(JournalWriter::new()),
@@ -476,7 +488,7 @@ impl Journal {
     }
 
     fn store_superblock(&self, superblock: &file::Superblock) -> Result<(), StorageError> {
-        superblock.store(&*self.file).map_err(|source| StorageError::io(&self.path, source))
+        self.with_file(|file| superblock.store(file)).map_err(|source| StorageError::io(&self.path, source))
     }
 
     /// Returns whether an entry needs a larger ring.
@@ -499,7 +511,7 @@ impl Journal {
             (state.ring.capacity(), state.ring.larger_capacity(state.needed_bytes, self.limits.ring_bytes_max))
         };
         let Some(target) = larger else { return Ok(()) };
-        let zeroed = file::zero(&*self.file, capacity, target);
+        let zeroed = self.with_file(|file| file::zero(file, capacity, target));
         zeroed.map_err(|source| StorageError::io(&self.path, source))?;
         self.ring.lock().ring.grow(target);
         Ok(())

@@ -8,7 +8,7 @@ impl Journal {
     /// Stores both superblocks again, unless both are intact and have the current format version. Call this before the first new entry is
     /// written, because only programs that know this version can read it.
     pub(crate) fn upgrade(&self) -> Result<(), StorageError> {
-        let superblocks = Superblocks::load(&*self.file).map_err(|source| StorageError::io(&self.path, source))?;
+        let superblocks = self.with_file(Superblocks::load).map_err(|source| StorageError::io(&self.path, source))?;
         if !superblocks.are_current {
             let session = self.ring.lock().superblock.session;
             self.renew_superblocks(session)?;

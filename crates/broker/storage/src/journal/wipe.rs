@@ -110,7 +110,7 @@ impl Journal {
         let Some(piece) = state.written.next_piece(state.ring.head(), up_to, bytes_max) else { return Ok(false) };
         assert!(state.ring.is_free(&piece), "a wipe would overwrite a live frame");
         drop(state);
-        file::write_zeroes(&*self.file, piece.start, piece.end)
+        self.with_file(|file| file::write_zeroes(file, piece.start, piece.end))
             .map_err(|source| StorageError::io(&self.path, source))?;
         self.ring.lock().written.set(piece, BLANK);
         Ok(true)

@@ -174,7 +174,7 @@ impl Journal {
         let bytes = header.frame_bytes() as u64;
         let position = self.complete_header(bytes, &mut header)?;
         let begun = clock.monotonic();
-        let written = self.file.write_all_at(frame.finish(header), position);
+        let written = self.with_file(|file| file.write_all_at(frame.finish(header), position));
         written.map_err(|source| StorageError::io(&self.path, source))?;
         self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         let took = clock.monotonic().saturating_sub(begun);

@@ -97,7 +97,7 @@ impl Log {
         let flush = Arc::clone(state.unlocked_flush.get_or_insert_default());
         let synced = unlocked(state, || {
             let mut failure = flush.lock();
-            self.partition_dir.sync(&*file).inspect_err(|error| *failure = Some(error.kind()))
+            file.sync_data().inspect_err(|error| *failure = Some(error.kind()))
         });
         note_synced(state, segment, synced)
     }
@@ -247,7 +247,7 @@ impl Log {
 
 /// Flushes a segment while no other thread can write to the log.
 pub(super) fn sync_segment(state: &mut DestageState, segment: &Segment) -> Result<(), StorageError> {
-    let synced = segment.partition_dir().sync(&*segment.log_file()?);
+    let synced = segment.log_file()?.sync_data();
     note_synced(state, segment, synced)
 }
 

@@ -222,7 +222,7 @@ impl Log {
         let path = snapshot_path(&self.partition_dir, first.base_offset());
         let synced = match self.partition_dir.disk.open(&path, host::OpenMode::Existing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            opened => opened.and_then(|file| self.partition_dir.sync(&*file)),
+            opened => opened.and_then(|file| file.sync_data()),
         };
         synced.map_err(|source| StorageError::io(&path, source))
     }

@@ -163,6 +163,16 @@ impl Log {
         Ok(self.context.finish_truncations(vec![begun])?)
     }
 
+    /// Completes a truncation that a move or a full disk has interrupted, for a shutdown. A copy of the log can keep the removed
+    /// records, as after a crash: its follower truncates it again.
+    pub(crate) fn complete_truncation(self: &Arc<Self>) {
+        if self.is_truncating() && !self.context.has_stopped() {
+            self.thaw();
+            // After an error, the log cannot finish, and the next start recovers it.
+            let _ = self.truncate_copy(i64::MAX);
+        }
+    }
+
     /// Restarts the log in any role.
     pub(super) fn restart_copy(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         let begun = self.begin(&mut self.writer.lock(), offset, true)?;

@@ -16,7 +16,7 @@ use crate::files::{FileError, clean_shutdown, load_whole, names, remove_if_there
 /// The broker epoch of an open log directory.
 pub(super) struct BrokerEpoch {
     current: i64,
-    /// The epoch of the last attempt to write the file.
+    /// The epoch that this process has written to the file.
     stored: i64,
     /// Whether a log has acknowledged from memory since the start.
     can_lose_records: bool,
@@ -51,6 +51,13 @@ pub(super) fn keep_marker(disk: &dyn Disk, dir: &Path, marker: &Path) -> std::io
     disk.rename(marker, &file_in(dir)).and_then(|()| disk.sync_dir(&dir.join(names::JOURNAL_DIR)))
 }
 
+/// Needs no further block on most file systems. A torn write only loses the older epoch.
+fn overwrite(disk: &dyn Disk, path: &Path, epoch: i64) -> std::io::Result<()> {
+    let file = disk.open(path, host::OpenMode::Existing)?;
+    file.write_all_at(clean_shutdown::encode(epoch).as_bytes(), 0)?;
+    file.sync_data()
+}
+
 impl LogDir {
     /// Returns the broker epoch. At first, this is the epoch of the previous broker, or -1 if that broker may have lost records.
     pub fn broker_epoch(&self) -> i64 {
@@ -62,7 +69,7 @@ impl LogDir {
         self.broker_epoch.lock().current = broker_epoch;
     }
 
-    /// Lets the broker epoch survive a crash, unless a crash can lose acknowledged records. Tries once for each epoch. Blocks on disk I/O.
+    /// Lets the broker epoch survive a crash, unless a crash can lose acknowledged records. Blocks on disk I/O.
     ///
     /// # Errors
     /// `File` if the write fails. After a crash, the next start may then find an older epoch or none.
@@ -71,8 +78,13 @@ impl LogDir {
         if epoch.can_lose_records || epoch.stored == epoch.current {
             return Ok(());
         }
+        let (disk, path) = (&*self.context.host.disk, file_in(&self.context.dir));
+        match clean_shutdown::store(disk, &path, epoch.current) {
+            Err(error) if error.is_disk_full() => overwrite(disk, &path, epoch.current).or(Err(error))?,
+            stored => stored?,
+        }
         epoch.stored = epoch.current;
-        Ok(clean_shutdown::store(&*self.context.host.disk, &file_in(&self.context.dir), epoch.current)?)
+        Ok(())
     }
 
     /// Stores the id of a process that will register. It can crash before it learns its epoch. Blocks on disk I/O.

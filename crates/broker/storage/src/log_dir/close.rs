@@ -14,13 +14,14 @@ use crate::log::{Log, SegmentWriter};
 
 impl LogDir {
     /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and removes the journal.
-    /// Apache Kafka can then use the directory. Blocks on disk I/O.
+    /// Apache Kafka can then use the directory. No other thread may truncate a log meanwhile. Blocks on disk I/O.
     ///
     /// # Errors
     /// A refusal if the directory is offline or the disk is still full, or a disk error. The threads have stopped and the logs reject
     /// appends, but the directory stays locked until it is dropped. No record is lost, because the next start recovers.
     pub fn close(&self) -> Result<(), StorageError> {
         let logs = self.context.all_logs();
+        logs.iter().for_each(Log::complete_truncation);
         logs.iter().for_each(|log| log.close());
         drop(self.context.repairing.lock());
         if self.failure().is_none() && self.refusal().is_some() {
@@ -43,6 +44,7 @@ impl LogDir {
         // Keep this order: a start recovers the logs while a journal exists.
         let epoch = self.broker_epoch();
         clean_shutdown::store(disk, &self.context.dir.join(clean_shutdown::NAME), epoch)?;
+        self.context.journal.close_file();
         let removed = journal::remove(disk, &self.context.dir);
         removed.map_err(|source| StorageError::io(&self.context.dir, source))?;
         self.remove_notes(&std::mem::take(&mut *self.deletions.lock()).notes)?;

@@ -31,7 +31,7 @@ impl LogDir {
     /// Blocks on disk I/O.
     ///
     /// # Errors
-    /// A refusal or a disk error, also if a full disk keeps an earlier deletion from finishing. The directory lists no new copy.
+    /// `OtherCase`, a refusal or a disk error, also if a full disk keeps an earlier deletion from finishing. The directory lists no new copy.
     pub fn create_future_log(
         &self,
         id: &TopicIdPartition,

@@ -81,6 +81,7 @@ pub struct LogDir {
     erasing_former_logs: Mutex<()>,
     /// Held while logs are created or deleted.
     deletions: Mutex<delete::UnfinishedDeletions>,
+    ignores_case: bool,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,
 }
@@ -89,6 +90,11 @@ impl LogDir {
     /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.context.dir
+    }
+
+    /// Returns whether the file system ignores the case of names, as those of macOS and Windows do.
+    pub fn ignores_case(&self) -> bool {
+        self.ignores_case
     }
 
     /// Returns the journal of the directory.
@@ -124,6 +130,7 @@ impl LogDir {
     /// No log is created, and an existing log keeps its settings.
     ///
     /// - `OtherTopic`: the partition has a log with another topic id.
+    /// - `OtherCase`: the log would share its directory with the log of another topic.
     /// - `Unopened`: the start found files of this partition, but could not open them.
     /// - A refusal or a disk error. A full disk also fails until earlier deletions are on disk.
     pub fn create_log(&self, id: &TopicIdPartition, config: LogConfig) -> Result<Arc<Log>, StorageError> {
@@ -135,6 +142,7 @@ impl LogDir {
             return update_existing(log, id, config);
         }
         self.check_online()?;
+        let _no_new_copy = self.ignores_case.then(|| self.creating_copy.lock());
         // This lock also orders the creations. The list stays unlocked, because its readers must not wait for a disk that hangs.
         let mut deletions = self.deletions.lock();
         self.finish_deletions(&mut deletions)?;
@@ -172,7 +180,23 @@ impl LogDir {
         Ok(())
     }
 
+    /// Fails if another log needs the same directory, now or at the end of its move.
+    fn check_case(&self, id: &TopicIdPartition) -> Result<(), StorageError> {
+        let collides = |other: &&TopicPartition| {
+            other.partition == id.partition && other.topic != id.topic && other.topic.eq_ignore_ascii_case(&id.topic)
+        };
+        // Keep this order, because a copy can become a log meanwhile.
+        let copy = self.context.futures.read().keys().find(collides).cloned();
+        let log = self.context.logs.read().keys().find(collides).cloned();
+        let unopened = self.context.unopened.read().keys().find(collides).cloned();
+        let Some(other) = copy.or(log).or(unopened) else { return Ok(()) };
+        Err(StorageError::OtherCase { dir: self.context.dir.join(id.dir_name()), other: other.topic })
+    }
+
     fn make_dir(&self, dir: &Path, id: &TopicIdPartition) -> Result<(), StorageError> {
+        if self.ignores_case {
+            self.check_case(id)?;
+        }
         let disk = &*self.context.host.disk;
         let make = || {
             disk.create_dir_all(dir)?;

@@ -24,7 +24,7 @@ use super::unopened::UnopenedLog;
 use super::work::Work;
 use super::{ColdReads, LogDir, LogDirOptions, RecoveryReport, SpaceLimits, delete, is_partition, saved};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
-use crate::files::{FileError, clean_shutdown, failed_flush, names, partition_metadata};
+use crate::files::{FileError, clean_shutdown, names, partition_metadata};
 use crate::journal::{FoundJournal, Journal, JournalCallbacks, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
 use crate::lost_records::find_lost_records;
@@ -101,6 +101,7 @@ impl LogDir {
             creating_stray: RwLock::default(),
             erasing_former_logs: Mutex::default(),
             deletions: Mutex::default(),
+            ignores_case: disk.exists(&path.join(LOCK_FILE.to_ascii_uppercase())),
             lock: Mutex::new(Some(lock)),
         });
         log_dir.open_logs(&entries, end, &mut report)?;
@@ -126,7 +127,6 @@ impl LogDir {
         end: LastShutdown,
         report: &mut RecoveryReport,
     ) -> Result<(), StorageError> {
-        self.evict_unwritten_pages(entries)?;
         let mut replays = Replays::default();
         if let Some(JournalContent { entries, bytes, lost_records }) = end.journal {
             report.had_journal = true;
@@ -184,13 +184,6 @@ impl LogDir {
         self.context.lower_high_watermarks()?;
         self.note_cleaned_offsets(&opening.cleaned_offsets)?;
         self.remove_deleted_offsets(opening.recovery_points.keys().chain(opening.log_starts.keys()))
-    }
-
-    fn evict_unwritten_pages(&self, entries: &[DirEntry]) -> Result<(), StorageError> {
-        let dirs = entries.iter().filter(|entry| entry.is_dir).map(|entry| entry.name.as_str());
-        let logs = dirs.filter(|name| is_partition(copied_partition(name).unwrap_or(name)));
-        let evicted = failed_flush::evict_if_noted(&*self.context.host.disk, self.path(), logs);
-        evicted.map_err(|source| StorageError::io(self.path(), source))
     }
 
     /// Returns whether the file with the recovery points is damaged or missing. A directory gets this file before its first record.

@@ -46,7 +46,7 @@ use crate::files::offset_index::OffsetEntry;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::time_index::TimeEntry;
 use crate::files::transaction_proof::LastBatch;
-use crate::files::{Stamp, failed_flush, load_whole, names, remove_if_there};
+use crate::files::{Stamp, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
 use ordered::Unchecked;
@@ -90,11 +90,6 @@ impl PartitionDir {
         let (entries, stamp) = producer_snapshot::decode_stamped(&bytes).ok()?;
         let is_own = stamp.zip(self.snapshot_stamp()).map(|(stored, own)| stored == own);
         (is_own != Some(false)).then_some(entries)
-    }
-
-    /// Flushes a file whose content a later start can trust.
-    pub(crate) fn sync(&self, file: &dyn File) -> io::Result<()> {
-        failed_flush::sync(&*self.disk, &self.path, file)
     }
 }
 
@@ -313,11 +308,6 @@ impl Segment {
         let opened = self.open_file(names::LOG, mode);
         let file = opened.map_err(|source| self.io_error(names::LOG, source))?;
         Ok(self.state.write().log_file.get_or_insert(file).clone())
-    }
-
-    /// Returns the directory of the files.
-    pub(crate) fn partition_dir(&self) -> &PartitionDir {
-        &self.partition_dir
     }
 
     /// Returns the largest timestamp if it is in memory. Unlike [`max_timestamp`](Segment::max_timestamp), it never reads a file.

@@ -14,7 +14,7 @@ use super::scan::{Headers, Verified};
 use super::{Located, PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
-use crate::files::{load_whole, names};
+use crate::files::{evict_unwritten_pages, load_whole, names};
 
 /// If this many zeros follow the last batch, recovery takes the rest of the file for reserved space, and does not search it.
 const RESERVED_BYTES_MIN: usize = 64 * 1024;
@@ -103,6 +103,10 @@ impl Segment {
         if trusted.is_err() {
             // Trust nothing. If the disk has failed, this returns the error.
             segment.trust_below(base_offset, len, index_interval_bytes)?;
+        }
+        // The trusted batches are flushed, so idle logs keep their pages.
+        if segment.size() < len {
+            evict_unwritten_pages(&*segment.log_file()?);
         }
         segment.state.write().unchecked = Unchecked::below(segment.size());
         let on_disk = OnDisk { previous_epoch: trusted.ok().flatten().or(on_disk.previous_epoch), ..on_disk };
@@ -318,7 +322,7 @@ impl Segment {
         let file = self.log_file()?;
         self.resume.forget();
         self.state.write().findings = None;
-        let cut = file.set_len(len).and_then(|()| self.partition_dir.sync(&*file));
+        let cut = file.set_len(len).and_then(|()| file.sync_data());
         cut.map_err(|source| self.io_error(names::LOG, source))
     }
 

@@ -1,10 +1,12 @@
 //! Reads the batches of a log file in order.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_END, verify};
 
+use super::holes::HoleScan;
 use super::neighbors::Neighbors;
 use super::{Segment, SegmentError};
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
@@ -210,9 +212,7 @@ impl<'a> Verified<'a> {
     pub(super) fn overwrite(&mut self, index: usize, correct: &[u8]) -> Result<(), SegmentError> {
         let Window { file, segment, bytes, .. } = &mut self.window;
         let written = file.write_all_at(correct, self.position + index as u64);
-        written
-            .and_then(|()| segment.partition_dir.sync(&**file))
-            .map_err(|source| segment.io_error(names::LOG, source))?;
+        written.and_then(|()| file.sync_data()).map_err(|source| segment.io_error(names::LOG, source))?;
         bytes.clear();
         self.has_repaired = true;
         let (path, position) = (segment.path(names::LOG), self.position);
@@ -273,9 +273,37 @@ impl<'a> Verified<'a> {
 
 impl Segment {
     /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches. If damage
-    /// hides the later batches, takes their epochs from `former`.
+    /// hides the later batches, takes their epochs from `former`, or else from the batches between the holes.
     pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs, former: &[EpochStart]) -> Result<(), SegmentError> {
-        let mut headers = Headers::new(self, 0, self.size())?.with_read_ahead();
+        let Some(hidden) = self.add_epochs_within(0..self.size(), epochs)? else { return Ok(()) };
+        let known = Vec::from_iter(former.iter().filter(|start| hidden.contains(&start.start_offset)));
+        if known.is_empty() {
+            return self.add_epochs_after_holes(hidden.start, epochs);
+        }
+        for start in known {
+            epochs.assign(start.epoch, start.start_offset);
+        }
+        Ok(())
+    }
+
+    fn add_epochs_after_holes(&self, from: i64, epochs: &mut LeaderEpochs) -> Result<(), SegmentError> {
+        let mut scan = HoleScan::new(self.size(), self.base_offset..self.next_offset(), self.base_offset);
+        while scan.step(self)? > 0 {}
+        let holes = scan.finish(self).holes;
+        let ends = holes.iter().skip(1).map(|hole| hole.positions.start).chain([self.size()]);
+        for (hole, end) in holes.iter().zip(ends).filter(|(hole, _)| hole.offsets.end >= from) {
+            self.add_epochs_within(hole.positions.end..end, epochs)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the remaining offsets of the segment if a damaged header hides them.
+    fn add_epochs_within(
+        &self,
+        positions: Range<u64>,
+        epochs: &mut LeaderEpochs,
+    ) -> Result<Option<Range<i64>>, SegmentError> {
+        let mut headers = Headers::new(self, positions.start, positions.end)?.with_read_ahead();
         let mut read = || match headers.next() {
             Err(SegmentError::Corrupt { .. }) => Ok(None),
             next => next.map(|next| next.map(|(_, header)| header)),
@@ -288,11 +316,7 @@ impl Segment {
             epochs.assign(neighbors.leader_epoch(&batch), batch.base_offset);
             ahead = [next, after, read()?];
         }
-        let hidden = if headers.position() < self.size() { read_end..self.next_offset() } else { 0..0 };
-        for start in former.iter().filter(|start| hidden.contains(&start.start_offset)) {
-            epochs.assign(start.epoch, start.start_offset);
-        }
-        Ok(())
+        Ok((headers.position() < positions.end).then(|| read_end..self.next_offset()))
     }
 
     /// Returns the header of the batch at a position, or what is wrong with it.

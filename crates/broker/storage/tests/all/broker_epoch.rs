@@ -152,3 +152,13 @@ fn a_start_that_fails_on_a_full_disk_keeps_the_epoch_of_a_clean_shutdown() {
     disk.set_free_bytes(None);
     assert_eq!(epoch_on(&disk), 7);
 }
+
+#[sim::test]
+fn a_disk_without_space_for_a_new_file_still_stores_the_epoch() {
+    let disk = crashed(|_| {});
+    let (dir, _) = open(&disk, 2).unwrap();
+    disk.fail_writes("broker-epoch.tmp", std::io::ErrorKind::StorageFull);
+    store(&dir, 10);
+    disk.lose_power(&SeededRandom::new(1));
+    assert_eq!(epoch_on(&disk), 10);
+}

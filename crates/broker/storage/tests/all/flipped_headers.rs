@@ -539,3 +539,21 @@ fn a_start_repairs_a_checkpoint_before_a_second_bit_flips() {
     let _running = stopped.start();
     assert_eq!(stopped.file_bytes(&path), intact);
 }
+
+#[sim::test]
+fn a_rebuilt_epoch_file_has_the_epochs_behind_a_damaged_length() {
+    // A length that ends at the imitation of a header would make the skipped batches a part of the hole.
+    for bit in [(11, 0), (9, 0), (8, 7)] {
+        let stopped = Stopped::after(id("t", 0), |dir, log| {
+            fetch_in(log, 4, &[0, 1, 2]);
+            fetch_in(log, 5, &[3]);
+            fetch_in(log, 6, &[4, 5]);
+            dir.close().unwrap();
+        });
+        stopped.flip(1, bit);
+        store_whole(&stopped.disk, &stopped.log_files("leader-epoch-checkpoint")[0], b"damaged").unwrap();
+        let (_dir, log, _) = stopped.start();
+        let starts = Vec::from_iter(log.epochs().iter().map(|it| (it.epoch, it.start_offset)));
+        assert_eq!(starts, [(4, 0), (5, 3), (6, 4)], "{bit:?}");
+    }
+}

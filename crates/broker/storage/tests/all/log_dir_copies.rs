@@ -344,3 +344,23 @@ fn a_new_copy_that_begins_with_a_gap_has_lost_no_records() {
     drop((dir, future));
     assert_eq!(support::open(&disk, 2).unwrap().0.future_logs()[0].log_end_offset(), 54);
 }
+
+#[sim::test]
+fn a_shutdown_completes_a_truncation_that_a_move_has_interrupted() {
+    let disk = SimDisk::new();
+    let dir = open_at(&disk, DIR, 1);
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    (0..3).for_each(|number| append(&log, number));
+    dir.checkpoint().unwrap();
+    let journal = disk.hold_writes("yeoul.journal");
+    let follower = log.clone();
+    let truncation = host::threads::spawn("follower", move || truncate(&follower, 2)).unwrap();
+    wait_until("the truncation writes the journal", || journal.is_reached());
+    let _ = log.freeze();
+    drop(journal);
+    truncation.join().unwrap().unwrap_err();
+    dir.close().unwrap();
+    let (dir, report) = open(&disk, 2).unwrap();
+    assert!(report.clean);
+    assert_eq!(dir.logs()[0].log_end_offset(), 2);
+}

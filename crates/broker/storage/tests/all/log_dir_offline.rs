@@ -203,3 +203,24 @@ fn a_truncation_of_an_older_segment_can_be_repeated_after_a_failed_flush() {
         assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 3, "seed {seed}, {path_part}");
     }
 }
+
+#[sim::test]
+fn a_start_does_not_trust_the_pages_of_a_flush_whose_failure_the_broker_never_saw() {
+    let disk = SimDisk::new();
+    let (dir, _) = LogDir::open(host(&disk, 1), DIR.as_ref(), journal_options()).unwrap();
+    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
+    log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
+    dir.checkpoint().unwrap();
+    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().position.wait().unwrap());
+    // This checkpoint writes the records to the segment, and fails before it flushes them.
+    disk.fail_writes("index", io::ErrorKind::StorageFull);
+    dir.checkpoint().unwrap_err();
+    disk.kill();
+    drop((log, dir));
+    disk.heal();
+    disk.fail_next_flush(".log", io::ErrorKind::Other);
+    host::Disk::open(&disk, &disk.files(".log")[0], host::OpenMode::Existing).unwrap().sync_data().unwrap_err();
+    open(&disk, 2).unwrap().0.checkpoint().unwrap();
+    disk.lose_power(&SeededRandom::new(1));
+    assert_eq!(read_all(&open(&disk, 3).unwrap().0.logs()[0], 0).len(), 3);
+}

@@ -12,6 +12,7 @@ mod deleted_logs;
 mod derived_files;
 mod erasure;
 mod exports;
+mod file_systems;
 mod flipped_headers;
 mod followers;
 mod foreign_files;

@@ -395,3 +395,21 @@ fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_del
         assert!(replica.holes().is_empty() && replica.stored() == batches[kept]);
     }
 }
+
+#[sim::test]
+fn a_log_whose_damage_prevents_a_truncation_can_start_again() {
+    let batches = batches();
+    for (damaged, bytes) in (18..24).flat_map(|damaged| [(damaged, 9..10), (damaged, 0..61)]) {
+        let replica = Replica::with(&batches).restart(|it| it.damage(&batches[damaged], bytes));
+        let Err(error) = replica.log.truncate(21, EPOCH).or_else(|_| replica.log.truncate(21, EPOCH)) else {
+            assert_eq!(replica.log.log_end_offset(), 21);
+            continue;
+        };
+        assert!(matches!(&error, storage::AppendError::Storage(error) if error.is_damaged_batch()), "{error}");
+        replica.dir.checkpoint().unwrap();
+        replica.dir.save_before_new_copy(&replica.log).unwrap();
+        replica.log.restart_at(0, EPOCH).unwrap();
+        replica.log.append_fetched(batches[0].clone(), EPOCH).unwrap().wait().unwrap();
+        assert_eq!(replica.crash(1).stored(), batches[..1]);
+    }
+}
