@@ -126,6 +126,7 @@ impl QuorumError {
     pub(crate) fn into_failure(self) -> QuorumError {
         match self {
             QuorumError::Failed(_) | QuorumError::UnsupportedLevel { .. } | QuorumError::Contradicted { .. } => self,
+            QuorumError::Storage(ref error) if error.is_damaged_batch() => self,
             // Their advice would repeat that of `Failed`.
             QuorumError::Storage(error) => QuorumError::failed(error),
             QuorumError::File(error) => QuorumError::failed(error),

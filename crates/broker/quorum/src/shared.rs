@@ -79,6 +79,7 @@ impl Shared {
             let (shared, write) = (self.clone(), write.clone());
             let error = match spawn_blocking(move || write(&shared)).await.map_err(QuorumError::failed)? {
                 Err(QuorumError::File(error)) if error.is_disk_full() => error.to_string(),
+                Err(QuorumError::Storage(error)) if error.is_damaged_batch() => return Err(error.into()),
                 Err(QuorumError::Storage(error)) if self.log_dir.failure().is_none() => error.to_string(),
                 result => return result,
             };

@@ -75,6 +75,27 @@ fn a_deposed_leader_never_applies_its_uncommitted_records_even_after_a_restart()
 }
 
 #[test]
+fn a_voter_stops_with_advice_if_a_damaged_batch_prevents_its_truncation() {
+    simulate(2, 3, 0, async |cluster| {
+        let (leader, _) = started(cluster).await;
+        append_in_vain(cluster, leader, 5).await;
+        cluster.create_topic("kept").await;
+        cluster.stop(leader).await;
+        cluster.start(leader).await.expect("a working disk");
+        let segment = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
+        // These bits are in the length of the first batch.
+        (64..72).for_each(|bit| cluster.nodes[leader].disk.flip_bit(segment, bit).expect("the file exists"));
+        cluster.isolate(leader, false);
+        let quorum = cluster.quorum(leader);
+        cluster.until("the voter stops", || quorum.ended().now_or_never().is_some()).await;
+        let error = quorum.ended().await;
+        assert!(error.needs_new_log() && error.to_string().contains("start this node with --replace"), "{error}");
+        cluster.stop(leader).await;
+        cluster.wipe_disk(leader);
+    });
+}
+
+#[test]
 fn a_leader_that_stops_commits_its_changes_and_has_a_successor_before_any_timeout() {
     simulate(3, 3, 0, async |cluster| {
         let (leader, _) = started(cluster).await;
