@@ -8,7 +8,9 @@ use protocol::messages::{
     BrokerRegistrationRequest, BrokerRegistrationResponse, MetadataRecord, RegisterBrokerRecord,
 };
 
-use crate::brokers::{check_cluster_member, check_epoch, check_registration, registration, unfence};
+use crate::brokers::{
+    check_cluster_member, check_epoch, check_registration, clean_epochs, inherit_clean_epochs, registration, unfence,
+};
 use crate::directories::{LOG_DIRS_MAX, cordon, take_offline};
 use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
@@ -91,10 +93,13 @@ impl ActiveController {
             return Decision::unchanged((response, Some(refusal)));
         }
         let is_repeated = known.is_some_and(|known| known.incarnation_id == request.incarnation_id);
-        let is_clean = known.is_some_and(|known| self.sessions.is_clean_restart(known, request.previous_broker_epoch));
+        let is_clean = known.is_some_and(|known| clean_epochs(known).contains(&request.previous_broker_epoch));
         let mut records =
             if is_repeated { Vec::new() } else { departures::end_incarnation(context, request, is_clean) };
-        let record = registration(image, request, arrival.next_offset);
+        let mut record = registration(image, request, arrival.next_offset);
+        if let Some(known) = known.filter(|_| is_clean) {
+            inherit_clean_epochs(&mut record, known);
+        }
         let broker_epoch = record.broker_epoch;
         if witness::is_witness(request) && known.is_none() {
             records.push(witness::feature_record(true));
@@ -104,9 +109,6 @@ impl ActiveController {
         self.sessions.forget_unregistered(image);
         let session = self.sessions.of(request.broker_id, broker_epoch);
         session.registration_offset = arrival.last_offset(records.len());
-        if !is_repeated {
-            session.previous_epoch = is_clean.then_some(request.previous_broker_epoch);
-        }
         Decision { records, reply: (BrokerRegistrationResponse { broker_epoch, ..Default::default() }, None) }
     }
 

@@ -133,6 +133,25 @@ fn check_level(name: &str, level: i16, (min, max): (i16, i16)) -> Result<(), Ref
     Err(Refusal::new(ErrorCode::UnsupportedVersion, message))
 }
 
+/// The epochs with which a new process proves that it has all records that the registered incarnation has acknowledged.
+///
+/// An incarnation that was never unfenced has acknowledged nothing, so the epochs before it count too. Its successor cannot know the
+/// newer epoch if the registration commits late, for example because the quorum needs that successor for its majority.
+pub(crate) fn clean_epochs(broker: &RegisterBrokerRecord) -> std::ops::RangeInclusive<i64> {
+    let oldest = broker.features.iter().find_map(|it| it.name.strip_prefix(metadata::CLEAN_SINCE)?.parse().ok());
+    oldest.unwrap_or(broker.broker_epoch)..=broker.broker_epoch
+}
+
+/// Notes a clean restart in its registration, so that the next active controller knows it too.
+pub(crate) fn inherit_clean_epochs(record: &mut RegisterBrokerRecord, previous: &RegisterBrokerRecord) {
+    // Apache Kafka names no epoch after a crash.
+    let is_yeoul = record.features.iter().any(|feature| feature.name == WITNESS_VERSION);
+    if is_yeoul {
+        let name = format!("{}{}", metadata::CLEAN_SINCE, clean_epochs(previous).start());
+        record.features.push(BrokerFeature { name, ..Default::default() });
+    }
+}
+
 /// The record of a registration. An incarnation that repeats its request keeps its epoch and its state.
 pub(crate) fn registration(
     image: &Image,

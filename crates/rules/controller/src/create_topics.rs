@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Uuid};
 
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
-use crate::topic_name::{check_collision, duplicate_names, validate_topic_name};
+use crate::topic_name::{check_collision, check_topic_case, duplicate_names, validate_topic_name};
 use crate::{Context, Decision, RECORDS_MAX, Refusal, tiers, witness_defaults};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -88,6 +88,7 @@ fn create_topic(
         return Err(Refusal::new(ErrorCode::TopicAlreadyExists, message));
     }
     check_collision(&topic.name, topics)?;
+    check_topic_case(&topic.name, context.image, records)?;
     let overrides = overrides(context, topic)?;
     let switch = tiers::switch(context, &topic.name, &overrides)?;
     let mut partitions = partitions(context, topic)?;

@@ -121,7 +121,7 @@ pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials}
 pub use sessions::HeartbeatConnection;
 pub use takeover::end_takeover;
 pub use tiers::{commit_tier, due_tier_deletions};
-pub use topic_name::validate_topic_name;
+pub use topic_name::{check_topic_case, validate_topic_name};
 pub use update_features::{raises_kraft_version, update_features};
 pub use witness::check_witness;
 

@@ -12,7 +12,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::create_topics::{PARTITIONS_MAX, config_records};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{new_partition, place_replicas};
-use crate::topic_name::{check_collision, validate_topic_name};
+use crate::topic_name::{check_collision, check_topic_case, validate_topic_name};
 use crate::{Context, Decision, Refusal, coordinator_topics, erasures, tiers};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
@@ -176,6 +176,7 @@ fn check_identity(image: &Image, name: &str, topic_id: Uuid) -> Result<(), Refus
             "The topic was restored and then deleted. The brokers delete its folder for an hour, so try again later.",
         );
     }
+    check_topic_case(name, image, &[])?;
     check_collision(name, &image.topics)
 }
 

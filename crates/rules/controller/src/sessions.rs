@@ -23,8 +23,6 @@ pub struct HeartbeatConnection {
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     broker_epoch: i64,
-    /// The epoch that a clean registration has named, until its first heartbeat.
-    pub(crate) previous_epoch: Option<i64>,
     /// The broker has caught up when it has applied this offset.
     pub(crate) registration_offset: i64,
     /// The last offset that the broker has applied.
@@ -41,7 +39,6 @@ impl Session {
     fn ended(broker_epoch: i64) -> Session {
         Session {
             broker_epoch,
-            previous_epoch: None,
             // The epoch is the first offset of the decision with the registration, and brokers apply a decision as a whole.
             registration_offset: broker_epoch,
             metadata_offset: -1,
@@ -97,7 +94,6 @@ impl Sessions {
         let connection = session.connection.filter(|known| known.id > connection.id).unwrap_or(connection);
         *session =
             Session { metadata_offset, expires_ms, connection: Some(connection), reconnect_by_ms: None, ..*session };
-        session.previous_epoch = None;
     }
 
     pub(crate) fn end(&mut self, broker_id: i32) {
@@ -126,15 +122,6 @@ impl Sessions {
     /// The time at which the controller considers the broker dead.
     pub(crate) fn end_ms(&self, broker: &RegisterBrokerRecord) -> i64 {
         self.get(broker).map_or(i64::MIN, Session::end_ms)
-    }
-
-    /// Whether a process that names this epoch has all records that the registered incarnation has acknowledged.
-    ///
-    /// An incarnation without a heartbeat has acknowledged nothing, so the epoch before it counts too. Its successor cannot know the newer
-    /// epoch if the registration commits late, for example because the quorum needs that successor for its majority.
-    pub(crate) fn is_clean_restart(&self, broker: &RegisterBrokerRecord, previous_epoch: i64) -> bool {
-        broker.broker_epoch == previous_epoch
-            || self.get(broker).is_some_and(|session| session.previous_epoch == Some(previous_epoch))
     }
 
     pub(crate) fn is_connected(&self, broker: &RegisterBrokerRecord) -> bool {

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use metadata::Topics;
+use metadata::{IGNORES_CASE, Image, Topics};
 use protocol::ErrorCode;
+use protocol::messages::MetadataRecord;
 
-use crate::Refusal;
+use crate::{Refusal, coordinator_topics};
 
 pub(crate) const NAME_LEN_MAX: usize = 249;
 
@@ -45,6 +46,30 @@ pub(crate) fn check_collision(name: &str, topics: &Topics) -> Result<(), Refusal
         )),
         None => Ok(()),
     }
+}
+
+/// Checks that a new topic gets its own directories on each broker. `pending` are the earlier records of the same request.
+///
+/// # Errors
+/// INVALID_TOPIC_EXCEPTION if a broker's disk ignores case, and the name differs only in case from another topic or an internal one.
+pub fn check_topic_case(name: &str, image: &Image, pending: &[MetadataRecord]) -> Result<(), Refusal> {
+    let mut brokers = image.cluster.brokers_and_witness();
+    let Some(broker) = brokers.find(|it| it.features.iter().any(|feature| feature.name == IGNORES_CASE)) else {
+        return Ok(());
+    };
+    let internal = Some(name.to_ascii_lowercase()).filter(|name| coordinator_topics::is_internal(name));
+    let pending = pending.iter().filter_map(|record| match record {
+        MetadataRecord::Topic(topic) => Some(&*topic.name),
+        _ => None,
+    });
+    let mut names = image.topics.iter().map(|topic| &*topic.name).chain(pending).chain(internal.as_deref());
+    let Some(other) = names.find(|other| *other != name && other.eq_ignore_ascii_case(name)) else { return Ok(()) };
+    let message = format!(
+        "Topic '{name}' collides with topic '{other}', because a log directory of broker {} ignores the case of names. \
+         Choose another name, or keep the data on a case-sensitive file system.",
+        broker.broker_id
+    );
+    Err(Refusal::new(ErrorCode::InvalidTopicException, message))
 }
 
 fn unified(name: &str) -> impl Iterator<Item = u8> + '_ {

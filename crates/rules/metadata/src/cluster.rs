@@ -132,7 +132,7 @@ impl Cluster {
     ) -> Result<(), ApplyError> {
         let mut broker = RegisterBrokerRecord::clone(self.expect(record, id, broker_epoch)?);
         broker.fenced = fenced;
-        self.brokers.insert_mut(id, Arc::new(broker));
+        self.update_broker(broker);
         Ok(())
     }
 
@@ -157,8 +157,15 @@ impl Cluster {
         if record.cordoned_log_dirs.is_some() {
             broker.cordoned_log_dirs.clone_from(&record.cordoned_log_dirs);
         }
-        self.brokers.insert_mut(record.broker_id, Arc::new(broker));
+        self.update_broker(broker);
         Ok(())
+    }
+
+    fn update_broker(&mut self, mut broker: RegisterBrokerRecord) {
+        if !broker.fenced {
+            broker.features.retain(|feature| !feature.name.starts_with(crate::CLEAN_SINCE));
+        }
+        self.brokers.insert_mut(broker.broker_id, Arc::new(broker));
     }
 
     fn expect(

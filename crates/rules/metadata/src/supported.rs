@@ -63,6 +63,11 @@ pub const ERASURE_VERSION: &str = "yeoul.erasure.version";
 pub const TIER_VERSION: &str = "yeoul.tier.version";
 /// A broker registers this feature if it has a store for tiered topics. Its level stays 0.
 pub const TIER_STORE: &str = "yeoul.tier.store";
+/// A broker registers this feature if one of its log directories ignores the case of names. Its level stays 0.
+pub const IGNORES_CASE: &str = "yeoul.ignores.case";
+/// The controller adds a feature with this prefix and a broker epoch to the registration after a clean restart. The broker has
+/// acknowledged nothing after that epoch, so the image drops the feature when the broker is unfenced. Its level stays 0.
+pub const CLEAN_SINCE: &str = "yeoul.clean.since.";
 /// The features with metadata records that Apache Kafka cannot read.
 pub const RECORD_FEATURES: [&str; 2] = [ERASURE_VERSION, TIER_VERSION];
 

@@ -137,6 +137,21 @@ fn new_names_can_collide_with_each_other_as_in_kafka() {
 }
 
 #[test]
+fn names_that_differ_in_case_collide_only_if_a_broker_ignores_case() {
+    use protocol::messages::register_broker_record::{BrokerFeature, RegisterBrokerRecord};
+    for (feature, error_code) in [(metadata::IGNORES_CASE, 17), ("other", 0)] {
+        let mut cluster = kafka();
+        let features = vec![BrokerFeature { name: feature.into(), ..Default::default() }];
+        cluster.apply(&[RegisterBrokerRecord { broker_id: 2, fenced: true, features, ..Default::default() }.into()]);
+        create(&mut cluster, vec![topic("orders")]);
+        let names = ["new", "NEW", "Orders", "__Cluster_metadata", "__Consumer_offsets"];
+        let results = create(&mut cluster, names.map(topic).into());
+        assert_eq!(results[0].error_code, 0);
+        assert!(results[1..].iter().all(|result| result.error_code == error_code), "{results:?}");
+    }
+}
+
+#[test]
 fn a_duplicate_name_has_one_result_at_the_end() {
     let results = create(&mut kafka(), vec![topic("d1"), topic("x1"), topic("d1")]);
     let answers: Vec<_> = results.iter().map(|result| (&*result.name, result.error_code)).collect();

@@ -176,20 +176,20 @@ fn after_a_power_failure_of_all_brokers_the_election_is_clean_only_with_previous
 }
 
 #[test]
-fn the_epoch_before_a_registration_keeps_a_replica_eligible_until_the_first_heartbeat() {
-    for (has_heartbeat, has_records, elr) in [(false, true, &[2, 3][..]), (true, true, &[3]), (false, false, &[3])] {
+fn the_epoch_before_a_registration_keeps_a_replica_eligible_until_the_broker_is_unfenced() {
+    for (is_unfenced, has_records, is_eligible) in [(false, true, true), (true, true, false), (false, false, false)] {
         let mut shell = three_replicas();
         assert_eq!(fenced_at(&mut shell, 9000), [1, 2, 3]);
         let epoch = shell.epoch(2);
-        for incarnation in [97, 98] {
+        for incarnation in [97, 98, 98] {
             assert_eq!(shell.register(&registration(2, incarnation, epoch)).error_code, 0);
+            shell.change_controller();
         }
-        if has_heartbeat {
-            shell.heartbeat(&BrokerHeartbeatRequest { want_fence: true, ..alive(&shell, 2) });
-            shell.active.broker_died(2);
-        }
+        shell.heartbeat(&BrokerHeartbeatRequest { want_fence: !is_unfenced, ..alive(&shell, 2) });
+        fenced_at(&mut shell, 18_000);
         assert_eq!(shell.register(&registration(2, 99, if has_records { epoch } else { -1 })).error_code, 0);
-        assert_eq!(shell.partition(0).elr, elr);
+        assert_eq!(shell.partition(0).elr.contains(&2), is_eligible);
+        assert!(shell.partition(0).elr.contains(&3));
     }
 }
 
