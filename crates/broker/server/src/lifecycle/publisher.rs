@@ -138,13 +138,18 @@ impl Publisher {
     pub(crate) fn run(mut self, updates: &Receiver<Update>) {
         let mut has_partitions = false;
         let mut retry_at = None;
-        while let Some(update) = self.next(updates, &mut retry_at) {
+        let mut lacks_epoch = false;
+        while let Some(update) = self.next(updates, &mut retry_at, lacks_epoch) {
             match update {
-                None => self.retry(),
+                None => {
+                    lacks_epoch =
+                        stored_epoch::update(&self.directories, self.incarnation, &self.published.get().image, true);
+                    self.retry();
+                }
                 Some(Update::Offline(dir)) => self.remove_directory(&dir),
                 Some(Update::Tier) => self.starts.receive().into_iter().for_each(|id| self.check_again(id, Ok(()))),
                 Some(Update::Metadata(image, delta)) => {
-                    stored_epoch::update(&self.directories, self.incarnation, &image.image);
+                    lacks_epoch = stored_epoch::update(&self.directories, self.incarnation, &image.image, lacks_epoch);
                     if delta.as_ref().is_none_or(|delta| delta.quotas_changed) {
                         self.quotas.apply(&image.image.quotas);
                     }
@@ -175,10 +180,15 @@ impl Publisher {
         }
     }
 
-    /// Waits for the next event. Returns `Some(None)` when unusable logs must be retried, and `None` when the queue is closed.
-    fn next(&self, updates: &Receiver<Update>, retry_at: &mut Option<Duration>) -> Option<Option<Update>> {
+    /// Waits for the next event. Returns `Some(None)` when unusable logs or the epoch need a retry, and `None` when the queue is closed.
+    fn next(
+        &self,
+        updates: &Receiver<Update>,
+        retry_at: &mut Option<Duration>,
+        lacks_epoch: bool,
+    ) -> Option<Option<Update>> {
         self.replicas.faults.set_unusable(self.unusable.values().map(|unusable| unusable.fault.clone()).collect());
-        if self.unusable.is_empty() {
+        if self.unusable.is_empty() && !lacks_epoch {
             return updates.recv().ok().map(Some);
         }
         // Frequent updates must not postpone the retry.
@@ -507,7 +517,7 @@ impl Publisher {
         directory: &OpenDirectory,
     ) -> Result<Option<Arc<LocalReplica>>, AppendError> {
         let Assigned { committed, topic, settings, number, known, .. } = *assigned;
-        complete_truncation(log, directory, known.leader_epoch)?;
+        complete_truncation(log, directory, known, self.node_id)?;
         if known.replicas.len() == 1 {
             self.replicas.remove((topic.id, number));
             log.become_leader(known.leader_epoch)?;

@@ -36,6 +36,7 @@ pub(crate) fn of_broker(
         min_supported_version,
         max_supported_version,
     };
+    let ignores_case = directories.online().any(|opened| opened.dir.ignores_case());
     BrokerRegistrationRequest {
         broker_id: node.id,
         cluster_id: node.cluster_id.clone(),
@@ -43,6 +44,7 @@ pub(crate) fn of_broker(
         listeners: advertised.iter().map(endpoint).collect(),
         features: metadata::registered_features(node.is_witness())
             .chain(store_feature(node))
+            .chain(ignores_case.then_some((metadata::IGNORES_CASE, 0, 1)))
             .chain(pulse_feature(&node.config()))
             .map(feature)
             .collect(),

@@ -36,16 +36,23 @@ pub(super) fn prepare_registration(
 }
 
 /// Passes the epoch of this process to the log directories. The only broker of a cluster saves the flushes. Blocks on disk I/O.
-pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image: &Image) {
-    let Some(own) = incarnation.registration(image) else { return };
+///
+/// Returns whether the caller must repeat the call. A repetition logs no further warning.
+pub(crate) fn update(directories: &Directories, incarnation: Incarnation, image: &Image, is_repeated: bool) -> bool {
+    let Some(own) = incarnation.registration(image) else { return false };
     directories.opened().for_each(|opened| opened.dir.set_broker_epoch(own.broker_epoch));
-    if image.cluster.brokers_and_witness().nth(1).is_some() {
-        directories.online().for_each(|opened| warn_unless(opened.dir.store_broker_epoch()));
+    if image.cluster.brokers_and_witness().nth(1).is_none() {
+        return false;
     }
+    let stored = directories.online().map(|opened| opened.dir.store_broker_epoch()).fold(Ok(()), Result::and);
+    if !is_repeated {
+        warn_unless(stored.clone());
+    }
+    stored.is_err()
 }
 
 fn warn_unless(stored: Result<(), StorageError>) {
     if let Err(error) = stored {
-        tracing::warn!(%error, "cannot store the broker epoch; after a crash, the controller will assume that this broker has lost records");
+        tracing::warn!(%error, "cannot store the broker epoch; retrying. Free space on this disk: until then, a crash can count as a lost disk");
     }
 }

@@ -188,7 +188,10 @@ impl View<'_> {
     }
 
     fn error_of_missing(&self, name: &str) -> ErrorCode {
-        let creation = self.creates_topics.then(|| self.access.check(checks::metadata::CREATION, name));
+        let creation = self.creates_topics.then(|| {
+            self.access.check(checks::metadata::CREATION, name)?;
+            controller::check_topic_case(name, self.cluster.image, &[]).map_err(|refusal| refusal.error)
+        });
         creation.and_then(Result::err).unwrap_or_else(|| unknown_name(name))
     }
 

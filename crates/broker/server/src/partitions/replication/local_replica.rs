@@ -447,6 +447,10 @@ impl LocalReplica {
         self.state.lock().rules.check_leader_epoch(Some(leader_epoch)).is_ok()
     }
 
+    pub(super) fn withdraw(&self) {
+        self.shared.withdrawals.put(self.id, ());
+    }
+
     pub(super) fn is_electable(&self) -> bool {
         self.state.lock().rules.is_electable()
     }

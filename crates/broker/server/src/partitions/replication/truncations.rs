@@ -13,6 +13,8 @@ use crate::partitions::scrub::offers;
 
 /// The delay before a failed truncation is repeated.
 const RETRY: Duration = Duration::from_secs(1);
+/// A truncation waits for the repair of a damaged batch during this many retries. A repair copies much less than a new copy does.
+const REPAIR_RETRIES: u64 = 15;
 
 #[derive(Clone, Copy)]
 pub(super) struct Truncation {
@@ -112,6 +114,10 @@ async fn truncate(truncations: Truncations) {
         let attempt = truncations.clone();
         match quorum::spawn_blocking(move || execute(&attempt)).await {
             Ok(Ok(())) => break,
+            Ok(Err(AppendError::Storage(error))) if error.is_damaged_batch() => {
+                tracing::warn!(%error, "a truncation waits for a repair. Without one, the follower copies its log again");
+                return truncate_separately(truncations).await;
+            }
             Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => {
                 tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
             }
@@ -120,6 +126,56 @@ async fn truncate(truncations: Truncations) {
         tokio::time::sleep(RETRY).await;
     }
     truncations.iter().for_each(|(replica, truncation)| replica.truncated(truncation.leader_epoch));
+}
+
+/// Repeats each truncation alone, so that a damaged log delays no other.
+async fn truncate_separately(mut truncations: Truncations) {
+    for retries in 0.. {
+        let attempt = move || {
+            truncations.retain(|(replica, truncation)| truncate_or_discard(replica, *truncation, retries).is_err());
+            truncations
+        };
+        truncations = quorum::spawn_blocking(attempt).await.unwrap_or_default();
+        if truncations.is_empty() {
+            return;
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+}
+
+/// No replica can repair a batch that only this follower has. Blocks on disk I/O.
+fn truncate_or_discard(replica: &Arc<LocalReplica>, truncation: Truncation, retries: u64) -> Result<(), AppendError> {
+    match execute(&vec![(Arc::clone(replica), truncation)]) {
+        Err(AppendError::Storage(error)) if error.is_damaged_batch() && replica.is_electable() => {
+            replica.withdraw();
+            if retries == REPAIR_RETRIES {
+                tracing::error!(
+                    %error,
+                    "the follower keeps its damaged log until min.insync.replicas other replicas are in sync. Start all brokers, or \
+                     add a replica with `yeoul reassign-partitions`"
+                );
+            }
+            return Err(error.into());
+        }
+        Err(AppendError::Storage(error)) if error.is_damaged_batch() && retries >= REPAIR_RETRIES => {
+            let directory = replica.directory();
+            let _truncating = directory.truncating.lock();
+            discard(&replica.log(), &directory, truncation.leader_epoch)?;
+        }
+        truncated => truncated?,
+    }
+    replica.truncated(truncation.leader_epoch);
+    Ok(())
+}
+
+/// Sets the records aside, so that the follower starts like a new replica. It must not be electable. Blocks on disk I/O.
+fn discard(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Result<(), AppendError> {
+    let saved = directory.dir.save_before_new_copy(log)?;
+    tracing::warn!(
+        partition = %log.id(), dir = %saved.unwrap_or_default().display(),
+        "the follower copies its whole log again, because a damaged batch prevents a truncation. The old log stays for 7 days"
+    );
+    log.restart_at(0, leader_epoch)
 }
 
 fn report(log: &Log, truncation: &Truncation) {
@@ -174,11 +230,21 @@ fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Result<Option<i64>,
 
 /// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a follower could report
 /// records to its new leader and remove them afterwards. Blocks on disk I/O.
-pub(crate) fn complete(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Result<(), AppendError> {
-    if log.fence_truncations(leader_epoch) {
+pub(crate) fn complete(
+    log: &Arc<Log>,
+    directory: &OpenDirectory,
+    known: &metadata::Partition,
+    node_id: i32,
+) -> Result<(), AppendError> {
+    if log.fence_truncations(known.leader_epoch) {
         let _truncating = directory.truncating.lock();
         // This removes no further records.
-        log.truncate(i64::MAX, leader_epoch)?;
+        match log.truncate(i64::MAX, known.leader_epoch) {
+            Err(AppendError::Storage(error)) if error.is_damaged_batch() && !known.has_committed_records(node_id) => {
+                discard(log, directory, known.leader_epoch)?;
+            }
+            truncated => truncated?,
+        }
     }
     Ok(())
 }

@@ -90,7 +90,7 @@ impl Starts {
         if self.will_restart(id) {
             return Ok(None);
         }
-        complete_truncation(log, directory, known.leader_epoch)?;
+        complete_truncation(log, directory, known, node_id)?;
         let stop = || {
             end_role();
             log.become_follower(known.leader_epoch)

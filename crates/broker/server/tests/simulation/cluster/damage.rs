@@ -161,3 +161,39 @@ fn has_checksum(segment: &[u8], mut position: usize) -> bool {
     }
     false
 }
+
+/// A former leader has batches that no other replica can repair.
+#[test]
+fn a_follower_copies_its_log_again_if_damage_prevents_its_truncation() {
+    for changes_leader in [false, true] {
+        super::bad_machines::scenario(super::layout::Layout::of(1..=1, 2..=4), |cluster| {
+            let index = cluster.warm_up();
+            let id = cluster.nodes[index].id;
+            let cut_off = |cluster: &mut Cluster<'_>, until| {
+                cluster.layout.brokers.clone().for_each(|other| cluster.disconnect(id, other, until));
+            };
+            cut_off(cluster, Duration::MAX);
+            // The restart moves the leadership, and empties the tail.
+            cluster.run_for(Duration::from_millis(500));
+            cluster.restart(index);
+            let node = &cluster.nodes[index];
+            for path in segments(node).filter(|path| path.starts_with("/data/t-0")) {
+                let mut position = 0;
+                for batch in batches(&read(node, &path).unwrap()) {
+                    // These bits are in the length.
+                    (64..72).for_each(|bit| node.disk.flip_bit(&path, position * 8 + bit).unwrap());
+                    position += batch.len() as u64;
+                }
+            }
+            cluster.are_clients_paused = true;
+            cut_off(cluster, uptime());
+            if changes_leader {
+                cluster.run_for(Duration::from_secs(5));
+                (1..4).filter(|other| *other != index).for_each(|other| cluster.restart(other));
+            }
+            cluster
+                .run_until("the log is set aside", |cluster| !cluster.nodes[index].disk.files("yeoul.cut").is_empty());
+            cluster.are_clients_paused = false;
+        });
+    }
+}

@@ -57,6 +57,7 @@ pub enum Event {
     HangingDisk,
     SpentEpoch,
     RestoredSnapshot,
+    RestoredController,
     WritesOnWitness,
     ErasedRecord,
     ErasedOlderValue,

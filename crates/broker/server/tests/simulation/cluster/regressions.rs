@@ -5,7 +5,8 @@ use std::time::Duration;
 use host::sim::DiskSpeed;
 use host::threads::uptime;
 
-use super::disks::quorum_state;
+use super::bad_machines::scenario;
+use super::disks::{quorum_state, read};
 use super::layout::Layout;
 use super::simulate_faults;
 
@@ -45,6 +46,20 @@ fn a_broker_that_crashes_during_its_registration_stays_eligible() {
         drop(epoch);
         cluster.replace(last, uptime());
         cluster.nodes[outdated].down_until = uptime();
+    });
+}
+
+#[test]
+fn a_broker_stores_its_epoch_when_its_disk_has_space_again() {
+    scenario(Layout::of(1..=1, 2..=4), |cluster| {
+        cluster.warm_up();
+        let stored = |node: &_| read(node, "/data/yeoul.journal/broker-epoch".as_ref());
+        let before = stored(&cluster.nodes[1]);
+        cluster.nodes[1].kill();
+        cluster.nodes[1].disk.fail_writes("broker-epoch", std::io::ErrorKind::StorageFull);
+        cluster.run_until("the node returns", |cluster| cluster.nodes[1].serves_or_is_retired());
+        cluster.nodes[1].disk.heal();
+        cluster.run_until("the disk has the new epoch", |cluster| stored(&cluster.nodes[1]) != before);
     });
 }
 
