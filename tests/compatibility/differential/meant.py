@@ -49,7 +49,10 @@ MEANT = [
             "If the offsets of an uncompressed batch have gaps, Yeoul rejects the batch. Apache Kafka accepts it and changes the offsets"),
     Allowed("DescribeConfigs", "invalid types", r".*error_message",
             "The error message for an unknown resource type contains the type"),
-    Allowed("CreateTopics|DescribeConfigs", ANY, r".*\.configs\.\*", "The response also contains the settings `yeoul.*`", only_in_yeoul),
+    Allowed("CreateTopics|DescribeConfigs", ANY, r".*\.configs\.\*",
+            "The response also contains the settings `yeoul.*`. "
+            "If a broker's [disk ignores case](../durability.md#file-systems-that-ignore-case), Yeoul rejects `Orders` beside `orders`",
+            only_in_yeoul),
     Allowed("Metadata", "a topic that is created|versions that always create topics|an internal topic", r"topics\..*",
             "Yeoul creates a missing topic before it responds, so the client does not need to retry"),
     Allowed("Produce|Fetch", "a partition twice", ".*",
