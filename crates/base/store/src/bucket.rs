@@ -33,8 +33,10 @@ pub(crate) struct Bucket {
 impl Bucket {
     pub(crate) fn new(url: &str, options: &[(String, String)], access: Access) -> Result<Bucket, StoreError> {
         let (settings, mut options) = (providers::settings(url, options), options.to_vec());
-        // SHA-256 of the content costs more CPU than the rest of an upload. TLS protects the content.
-        if url.starts_with("s3") && !settings.iter().any(|(name, _)| name.ends_with("unsigned_payload")) {
+        let is_plain =
+            settings.iter().any(|(name, value)| name.contains("endpoint") && value.to_lowercase().starts_with("http:"));
+        // SHA-256 of the content costs more CPU than the rest of an upload, so it only replaces the protection of TLS.
+        if url.starts_with("s3") && !is_plain && !settings.iter().any(|(name, _)| name.ends_with("unsigned_payload")) {
             options.push(("unsigned_payload".into(), "true".into()));
         }
         // The callers repeat their calls, and must report an outage early.

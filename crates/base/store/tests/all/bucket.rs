@@ -65,3 +65,14 @@ fn wrong_options_are_rejected_before_a_request_can_panic() {
         assert!(why.contains(option.0) && !why.contains("SECRET"), "{why}");
     }
 }
+
+#[tokio::test]
+async fn an_upload_without_tls_has_the_hash_of_its_content() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let store = open(S3, &[&LOGIN[..], &[("endpoint", &endpoint), ("allow.http", "true")]].concat()).unwrap();
+    tokio::spawn(async move { store.put("a", "abc".into()).await });
+    let (mut stream, mut request) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+    while stream.read_line(&mut request).await.unwrap() > 2 {}
+    assert!(request.contains("x-amz-content-sha256: ba7816bf8f01cfea"), "{request}");
+}
