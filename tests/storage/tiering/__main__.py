@@ -11,7 +11,8 @@ from tests.harness.broker import default_kind
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
-from tests.storage.tiering import backups, deletions, downloads, lost_offsets, operation, readers, recovery, replicas, reports, starts, stores, total_loss, uploads
+from tests.storage.tiering import (
+    backups, deletions, downloads, lost_offsets, operation, owners, readers, recovery, replicas, reports, starts, stores, total_loss, uploads)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -31,6 +32,9 @@ LONG_LAYOUTS = {
     "erasure with a witness": Layout([backups.erasure], WITH_WITNESS),
     "erasure in S3": Layout([backups.outage], SINGLE, SeaweedFs),
     "erasure in a wrong store": Layout([backups.wrong_store], SINGLE),
+    "owners, unmounted": Layout([owners.unmounted], SINGLE),
+    "owners, copied node": Layout([owners.copied], SINGLE, properties=owners.PROPERTIES),
+    "owners, copied cluster": Layout([owners.copied], THREE, properties=owners.PROPERTIES),
     "default timing": Layout([total_loss.default_timing], THREE, properties=total_loss.AUTHORIZER),
     "outages": Layout(stores.LONG_SCENARIOS, SINGLE, SeaweedFs),
     "replicas": Layout(replicas.LONG_SCENARIOS, SEPARATE),

@@ -273,8 +273,8 @@ def way_back(cluster):
         topic.configure({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
         same(topic.check_records(start).offset(EARLIEST_LOCAL), start)
     cluster.yeoul("scrub")
-    cluster.until(lambda: not cluster.store.keys(), "the store is empty")
     cluster.until(lambda: disable_feature(cluster), "the feature is disabled")
+    cluster.until(lambda: not cluster.store.keys(), "the store is empty")
     cluster.properties["remote.log.storage.system.enable"] = "false"
     for node in cluster.brokers:
         cluster.replace(node.id, "apache-kafka")

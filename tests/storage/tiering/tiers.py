@@ -31,7 +31,7 @@ PROPERTIES = {
 SHORT_INTERVALS = {
     "remote.log.manager.task.interval.ms": 200, "remote.log.manager.task.retry.backoff.max.ms": 1_000, "log.initial.task.delay.ms": 0,
     "log.retention.check.interval.ms": 200, "log.segment.delete.delay.ms": 0, "log.cleaner.backoff.ms": 200,
-    "yeoul.tier.backup.interval.ms": 1_000}
+    "yeoul.tier.backup.interval.ms": 1_000, "yeoul.tier.heartbeat.interval.ms": 400}
 
 
 class Directory(contextlib.nullcontext):

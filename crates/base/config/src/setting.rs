@@ -221,7 +221,7 @@ mod tests {
                 assert_eq!(setting(scope, row.name), Some(row));
             }
         }
-        assert_eq!(settings(Scope::Broker).len(), 415);
+        assert_eq!(settings(Scope::Broker).len(), 416);
         assert_eq!(settings(Scope::Topic).len(), 54);
     }
 

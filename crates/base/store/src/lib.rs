@@ -35,6 +35,18 @@ pub enum StoreError {
     /// The call for this key took too long. A write can still complete later.
     #[error("the request for `{0}` timed out. Check that the store is running and reachable")]
     TimedOut(String),
+    /// The store lacks the object with this key, by which the cluster recognizes it.
+    #[error(
+        "the store does not match the metadata, because it lacks its identity `{0}`. Mount its volume, and check `rsm.config.url`. \
+         If the store has moved, or lies under a mount point, copy all its files"
+    )]
+    Unidentified(String),
+    /// The cluster has seen another owner of the store.
+    #[error(
+        "another copy of this cluster owns the store, so this one is barred from uploads and deletions. If the other one has \
+         stopped for good, run `yeoul storage claim --execute`"
+    )]
+    Barred,
     /// Any other failure. A write may have completed, or can still complete later.
     #[error("the store failed: {0}. Check its address, and that it is running and has space")]
     Failed(String),

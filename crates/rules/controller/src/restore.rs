@@ -37,7 +37,8 @@ pub fn without_shared_defaults(request: &RestoreTierRequest, config: &BrokerConf
     request
 }
 
-/// Decides RestoreTier. A repeated request succeeds without records. A request has one of three kinds:
+/// Decides RestoreTier. A repeated request succeeds without records. A request has one of four kinds:
+/// - With `claims_store`, it lets a barred cluster claim its store again.
 /// - With a topic, it creates that topic with its old id and its pointers.
 /// - With an erasure, it imports that erasure.
 /// - With neither, it raises the feature and the next producer id. This kind comes first.
@@ -51,10 +52,12 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
         tier_id,
         generation: restored_generation(tier_id),
         was_restored: image.topics.by_name(&request.topic_name).is_some_and(|it| it.id == request.topic_id),
+        was_barred: image.tiers.is_barred(),
         replication_factor: request.replication_factor.min(brokers.try_into().unwrap_or(i16::MAX)).max(1),
         ..Default::default()
     };
     let decided = tiers::check_nodes(context).and_then(|()| match (&*request.topic_name, request.erasure()) {
+        _ if request.claims_store => Ok(Vec::from_iter(lift_bar(image))),
         ("", None) if request.erasure.is_empty() => prepare(context, request.next_producer_id),
         _ if tier_id.is_zero() => invalid("The restore was not prepared."),
         ("", Some(erasure)) => erasures::import(context, &erasure),
@@ -69,6 +72,10 @@ pub fn restore_tier(context: &mut Context<'_>, request: &RestoreTierRequest) -> 
             Decision::unchanged(RestoreTierResponse { error_code: error.code(), error_message: Some(message), ..reply })
         }
     }
+}
+
+fn lift_bar(image: &Image) -> Option<MetadataRecord> {
+    image.tiers.is_barred().then(|| TierIdRecord { is_barred: false, ..image.tiers.id_record() }.into())
 }
 
 /// The active controller's log.
@@ -110,7 +117,7 @@ pub(crate) fn leave_lost_changes(
             records.push(tiers::with_leader_epoch(old.to_record(topic.id, number), leader_epoch));
         }
     }
-    records.push(TierIdRecord { tier_id: context.random_uuid() }.into());
+    records.push(TierIdRecord { tier_id: context.random_uuid(), ..image.tiers.id_record() }.into());
     records
 }
 

@@ -96,7 +96,7 @@ pub(crate) fn raise_feature(context: &mut Context<'_>) -> Vec<MetadataRecord> {
         return Vec::new();
     }
     let level = FeatureLevelRecord { name: TIER_VERSION.to_owned(), feature_level: 1 };
-    vec![level.into(), TierIdRecord { tier_id: context.random_uuid() }.into()]
+    vec![level.into(), TierIdRecord { tier_id: context.random_uuid(), ..Default::default() }.into()]
 }
 
 /// Raises the feature before the records of a request, if they need it.
@@ -126,7 +126,8 @@ pub fn due_tier_deletions(image: &Image, now_ms: i64) -> impl Iterator<Item = Ti
     due.map(move |it| TierDeletionRecord { swept_ms: now_ms, is_complete: it.swept_ms >= 0, ..*it })
 }
 
-/// Decides CommitTier. A repeated request succeeds without records. A request has one of three kinds:
+/// Decides CommitTier. A repeated request succeeds without records. A request has one of these kinds:
+/// - With a `store_id`, any broker reports that the store has this identity, or also another owner.
 /// - With `deletions`, any broker reports that it has deleted these folders.
 /// - With a manifest, the leader replaces the pointer. A higher start of the old pointer stays.
 /// - Without a manifest, the leader only raises the start. It need not know the outcome of a running upload.
@@ -141,6 +142,7 @@ pub fn commit_tier(
     let records = match check_epoch(image, request.broker_id, request.broker_epoch) {
         Err(refusal) => Err(refusal.error),
         Ok(_) if let Some(backup) = &request.newest_backup => Ok(leave_lost_changes(context, backup, log)),
+        Ok(_) if !request.store_id.is_zero() => Ok(Vec::from_iter(commit_store(image, request))),
         Ok(_) if request.deletions.is_empty() => commit_pointer(image, request),
         Ok(_) => Ok(commit_deletions(image, &request.deletions)),
     };
@@ -148,6 +150,14 @@ pub fn commit_tier(
         Ok(records) => Decision { records, reply: CommitTierResponse::default() },
         Err(error) => Decision::unchanged(CommitTierResponse { error_code: error.code() }),
     }
+}
+
+/// A report can neither replace the identity nor lift the bar.
+fn commit_store(image: &Image, request: &CommitTierRequest) -> Option<MetadataRecord> {
+    let store_id = image.tiers.store_id().or(image.tiers.id()).filter(|id| *id == request.store_id)?;
+    let old = image.tiers.id_record();
+    let new = TierIdRecord { store_id, is_barred: old.is_barred || request.is_barred, ..old };
+    (new != old).then(|| new.into())
 }
 
 /// A report only advances a known deletion by one step. It can never start one.

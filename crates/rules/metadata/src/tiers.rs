@@ -17,7 +17,7 @@ struct TopicTier {
 /// The state of tiered storage. It is empty while [`TIER_VERSION`](crate::TIER_VERSION) is disabled. Clones share their data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tiers {
-    id: Option<Uuid>,
+    ids: Option<TierIdRecord>,
     topics: RedBlackTreeMapSync<Uuid, TopicTier>,
     deletions: RedBlackTreeMapSync<(Uuid, i64), TierDeletionRecord>,
 }
@@ -25,7 +25,22 @@ pub struct Tiers {
 impl Tiers {
     /// Returns the random id that separates this cluster from a lost one with the same cluster id.
     pub fn id(&self) -> Option<Uuid> {
-        self.id
+        self.ids.as_ref().map(|ids| ids.tier_id)
+    }
+
+    /// Returns the name of the store's identity: the cluster's first tier id. `None` until a broker has stored the identity.
+    pub fn store_id(&self) -> Option<Uuid> {
+        self.ids.as_ref().map(|ids| ids.store_id).filter(|id| !id.is_zero())
+    }
+
+    /// Whether a broker has seen another owner of the store. Only `yeoul storage claim` ends this.
+    pub fn is_barred(&self) -> bool {
+        self.ids.as_ref().is_some_and(|ids| ids.is_barred)
+    }
+
+    /// Returns the current record with the ids, as the base for a change of one field.
+    pub fn id_record(&self) -> TierIdRecord {
+        self.ids.clone().unwrap_or_default()
     }
 
     /// Returns the generation that names a topic's folder. `None` unless the topic is tiered.
@@ -61,7 +76,7 @@ impl Tiers {
     ) -> Result<(), ApplyError> {
         let unknown = |topic_id| ApplyError::UnknownTopic { record: record.name(), topic_id };
         match record {
-            MetadataRecord::TierId(new) => self.id = Some(new.tier_id),
+            MetadataRecord::TierId(new) => self.ids = Some(new.clone()),
             &MetadataRecord::TierTopic(TierTopicRecord { topic_id, generation, is_tiered }) => {
                 let partitions = topics.by_id(topic_id).ok_or(unknown(topic_id))?.partitions();
                 delta.tiers_changed.entry(topic_id).or_default().extend(partitions.map(|(number, _)| number));
@@ -102,7 +117,7 @@ impl Tiers {
             });
             std::iter::once(first.into()).chain(pointers)
         });
-        let id = self.id.map(|tier_id| MetadataRecord::from(TierIdRecord { tier_id }));
+        let id = self.ids.clone().map(MetadataRecord::from);
         id.into_iter().chain(topics).chain(self.deletions().cloned().map(MetadataRecord::from))
     }
 }

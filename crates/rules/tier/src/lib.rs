@@ -9,6 +9,7 @@
 pub mod backup;
 pub mod erasure;
 pub mod manifests;
+pub mod owner;
 pub mod pieces;
 pub mod restore;
 pub mod retention;

@@ -1,5 +1,6 @@
 //! `yeoul storage`: manages the log directories of a stopped broker, and restores a cluster. Replaces `kafka-storage`.
 
+mod claim;
 mod download;
 mod format;
 mod info;
@@ -63,6 +64,8 @@ enum Action {
     RecoverQuorum(recover_quorum::RecoverQuorumArgs),
     /// Fill a new cluster from the tier of a lost one
     Restore(restore::RestoreArgs),
+    /// Let a barred copy of a cluster use the store of the tier, after its owner has stopped for good
+    Claim(claim::ClaimArgs),
     /// Copy the tiered records into the log directories of a stopped broker, for the way back to Apache Kafka
     Download(download::DownloadArgs),
 }
@@ -122,6 +125,7 @@ pub fn run(args: StorageArgs) -> Result<(), Failure> {
         }
         Action::RecoverQuorum(args) => recover_quorum::run(&Host::real(), &args, &mut out),
         Action::Restore(args) => restore::run(&Host::real(), &args, &mut out),
+        Action::Claim(args) => claim::run(&args, &mut out),
         Action::Download(args) => download::run(&Host::real(), &args, &mut out),
         Action::Recover(args) => recover::run(&Host::real(), &args, &mut out),
     }

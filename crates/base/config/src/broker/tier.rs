@@ -29,6 +29,8 @@ pub struct Tier {
     pub copy_bytes_per_second_max: u64,
     /// `yeoul.tier.backup.interval.ms`.
     pub backup_interval_ms: u64,
+    /// `yeoul.tier.heartbeat.interval.ms`.
+    pub heartbeat_interval_ms: i64,
     /// `remote.log.manager.fetch.max.bytes.per.second`.
     pub fetch_bytes_per_second_max: u64,
     /// `remote.fetch.max.wait.ms`.
@@ -55,6 +57,7 @@ impl Tier {
             uploads_max: layers.size(REMOTE_LOG_MANAGER_COPIER_THREAD_POOL_SIZE),
             copy_bytes_per_second_max: layers.long(REMOTE_LOG_MANAGER_COPY_MAX_BYTES_PER_SECOND).unsigned_abs(),
             backup_interval_ms: layers.long(YEOUL_TIER_BACKUP_INTERVAL_MS).unsigned_abs(),
+            heartbeat_interval_ms: layers.get(YEOUL_TIER_HEARTBEAT_INTERVAL_MS).into(),
             fetch_bytes_per_second_max: layers.long(REMOTE_LOG_MANAGER_FETCH_MAX_BYTES_PER_SECOND).unsigned_abs(),
             fetch_wait_max_ms: layers.long(REMOTE_FETCH_MAX_WAIT_MS).unsigned_abs(),
             list_offsets_timeout_ms: layers.long(REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS).unsigned_abs(),

@@ -34,6 +34,7 @@ use crate::network::Network;
 use crate::node::listeners::Listeners;
 use crate::node::memory::{MemoryShares, inflated_bytes};
 use crate::node::outgoing::{Outgoing, Route};
+use crate::node::tier_store::StoreState;
 use crate::node::{Node, StartError};
 use crate::partitions::Partitions;
 use crate::partitions::tier::start::Starts;
@@ -143,6 +144,7 @@ impl Assembly<'_> {
             certificates,
             listeners,
         } = self;
+        let incarnation = Incarnation { node_id: config.node.id, id: random_uuid(&host) };
         let node = Arc::new(Node {
             id: config.node.id,
             cluster_id,
@@ -158,7 +160,7 @@ impl Assembly<'_> {
             controller_channel: Default::default(),
             broker_channel: Default::default(),
             health: Default::default(),
-            tier_store: options.tier_store.clone().map(Into::into).unwrap_or_default(),
+            tier_store: StoreState::new(options.tier_store.clone(), incarnation.id),
             loggers: options.loggers.clone(),
             stopping,
         });
@@ -167,7 +169,7 @@ impl Assembly<'_> {
         let bypass_page_cache = options.destage == DestageMode::Direct;
         Broker {
             log_dirs: Arc::new(LogDirs { directories, producers, bypass_page_cache }),
-            membership: Arc::new(Membership::new(Incarnation { node_id: node.id, id: random_uuid(&node.host) })),
+            membership: Arc::new(Membership::new(incarnation)),
             partitions: Partitions::new(&node, &security.client_state),
             coordinators: Coordinators::new(&node, &security.client_state),
             schemas: Schemas::new(options.schema_parser.clone()),

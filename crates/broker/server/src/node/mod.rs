@@ -7,7 +7,7 @@
 //! | `connection_pool`, `outgoing` | the connections for these requests, with TLS and SASL |
 //! | `inspect` | the messages with which a console reaches another broker |
 //! | `health` | whether the disks and the links of this node work |
-//! | `tier_store` | opens the store of the tiered topics |
+//! | `tier_store` | opens the store of the tiered topics, and checks its identity and its owner |
 //! | `listeners` | binds the listeners |
 //! | `internal_topics`, `memory` | the settings of Kafka's internal topics, and the shares of the memory (pure) |
 //! | `loggers` | the log levels that clients can change |
@@ -25,13 +25,13 @@ pub(crate) mod loggers;
 pub(crate) mod long_work;
 pub(crate) mod memory;
 pub(crate) mod outgoing;
+pub(crate) mod tier_store;
 
 mod change_error;
 mod start_error;
-mod tier_store;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -76,7 +76,7 @@ pub(crate) struct Node {
     pub(crate) broker_channel: BrokerChannel,
     pub(crate) health: health::Health,
     /// Use [`Node::tier_store`], which opens it.
-    pub(crate) tier_store: OnceLock<Arc<dyn store::Store>>,
+    pub(crate) tier_store: tier_store::StoreState,
     /// None if the process log does not belong to the broker.
     pub(crate) loggers: Option<Loggers>,
     /// Becomes true when the broker stops.

@@ -82,7 +82,12 @@ async fn await_backup(broker: &Broker, confirmed: &mut Option<(Folder, Bookmark)
     let Ok(portion) = feed::read(broker, Bookmark { offset: i64::MAX, ..start }, false).await else { return Ok(()) };
     // A new leader's high watermark can be too low, but each backup of its epoch has all earlier records.
     let end = Bookmark { offset: portion.high_watermark, ..start };
-    let (wanted, deadline) = (Some((folder.clone(), end)), Instant::now() + PATIENCE);
+    let wanted = Some((folder.clone(), end));
+    if *confirmed != wanted {
+        // The backup waits for this too, which must not use up the patience.
+        node.tier_store()?.await_ownership().await?;
+    }
+    let deadline = Instant::now() + PATIENCE;
     while *confirmed != wanted && Instant::now() < deadline {
         if newest_first(node, &folder, Subject::Schemas).await?.first() >= Some(&name_at(end)) {
             confirmed.clone_from(&wanted);

@@ -43,7 +43,11 @@ fn tiered() -> TestCluster {
     let mut cluster = cluster();
     let feature = FeatureLevelRecord { name: TIER_VERSION.into(), feature_level: 1 };
     let topic = TierTopicRecord { topic_id: TOPIC, generation: 0, is_tiered: true };
-    cluster.apply(&[feature.into(), TierIdRecord { tier_id: Uuid([9; 16]) }.into(), topic.into()]);
+    cluster.apply(&[
+        feature.into(),
+        TierIdRecord { tier_id: Uuid([9; 16]), ..Default::default() }.into(),
+        topic.into(),
+    ]);
     assert_eq!(alter(&mut cluster, "t", ON), "");
     cluster
 }
@@ -243,6 +247,31 @@ fn only_a_backup_that_the_log_contradicts_begins_a_second_one() {
             let epoch = cluster.image().topics.by_id(TOPIC).unwrap().partition(0).unwrap().leader_epoch;
             assert_eq!(epoch, if is_lost { 1004 } else { 4 }, "{request:?}");
         }
+    }
+}
+
+#[test]
+fn the_identity_and_the_bar_survive_a_second_backup_and_only_an_operator_lifts_the_bar() {
+    let mut cluster = tiered();
+    let state =
+        |cluster: &TestCluster| (cluster.image().tiers.store_id().map(|id| id.0[0]), cluster.image().tiers.is_barred());
+    let broker = CommitTierRequest { broker_id: 1, broker_epoch: 10, ..Default::default() };
+    for (id, is_barred, expected) in [
+        (8, true, (None, false)),
+        (9, false, (Some(9), false)),
+        (9, true, (Some(9), true)),
+        (9, false, (Some(9), true)),
+    ] {
+        commit(&mut cluster, &CommitTierRequest { store_id: Uuid([id; 16]), is_barred, ..broker.clone() });
+        assert_eq!(state(&cluster), expected);
+    }
+    let lost = NewestBackup { tier_id: Uuid([9; 16]), epoch: 1, backup_folders: 1, ..Default::default() };
+    commit(&mut cluster, &CommitTierRequest { newest_backup: Some(lost), ..broker });
+    assert_ne!(cluster.image().tiers.id(), Some(Uuid([9; 16])));
+    for validate_only in [true, false] {
+        let claim = RestoreTierRequest { claims_store: true, validate_only, ..Default::default() };
+        assert!(cluster.run(|context| restore_tier(context, &claim)).was_barred);
+        assert_eq!(state(&cluster), (Some(9), validate_only));
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod backup;
 mod formats;
+mod owner;
 mod reading;
 mod restore;
 mod start;

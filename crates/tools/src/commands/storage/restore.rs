@@ -12,7 +12,7 @@ mod pieces;
 mod report;
 mod schemas;
 mod source;
-mod target;
+pub(super) mod target;
 
 use std::cell::{Cell, RefCell};
 use std::io::Write;
@@ -224,6 +224,8 @@ impl Restore<'_> {
         let copies =
             try_join_all(topic.partitions().map(|(number, _)| partition::copy(self, topic, generation, number)))
                 .await?;
+        // Missing objects and pieces count only if the store is still there.
+        self.source.backups().await?;
         for partition::Copied { end, damage, .. } in &copies {
             self.note_damage(
                 damage.iter().map(|reason| format!("records of {}-{}: {reason}", end.topic, end.partition)),

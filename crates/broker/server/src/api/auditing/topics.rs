@@ -99,6 +99,9 @@ impl Audited for RestoreTierRequest {
         if self.validate_only && response.error_code != ErrorCode::ClusterAuthorizationFailed.code() {
             return;
         }
+        if self.claims_store {
+            return entries.add(Resource::Cluster, Change::ClaimStore, Some(response.error_code));
+        }
         let erasure = self.erasure();
         let name = erasure.as_ref().map_or(&self.topic_name, |it| &it.topic_name);
         let resource = if name.is_empty() { Resource::Cluster } else { Resource::Topic { name: cut(name) } };

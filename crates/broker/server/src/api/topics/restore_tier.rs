@@ -54,6 +54,11 @@ fn with_store(response: RestoreTierResponse, node: &Node) -> RestoreTierResponse
 /// Returns the request for the controller, or the refusal.
 async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTierRequest, RestoreTierResponse> {
     let image = &node.quorum.image().image;
+    if image.cluster.has_tier_store(node.id) && !request.claims_store {
+        let refusal =
+            |error| request.refused(0, ErrorCode::ResourceNotFound, Some(format!("Broker {}: {error}.", node.id)));
+        check_store(node).await.map_err(refusal)?;
+    }
     if image.cluster.has_tier_store(node.id) && image.topics.by_id(request.topic_id).is_none() {
         let generation = controller::restored_generation(image.tiers.id().unwrap_or_default());
         find_manifests(request, node, generation).await.map_err(|error| {
@@ -63,6 +68,15 @@ async fn checked(request: &RestoreTierRequest, node: &Node) -> Result<RestoreTie
         })?;
     }
     Ok(controller::without_shared_defaults(request, &node.config()))
+}
+
+/// The command writes to the store itself, so it must get neither a bare mount point nor the store of another owner.
+async fn check_store(node: &Node) -> Result<(), StoreError> {
+    match &node.published().image.tiers {
+        tiers if tiers.is_barred() => Err(StoreError::Barred),
+        tiers if tiers.store_id().is_some() => node.tier_store()?.check_identity().await,
+        _ => Ok(()),
+    }
 }
 
 /// The command stores each manifest after its objects, under a random name.

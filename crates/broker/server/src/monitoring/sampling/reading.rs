@@ -79,8 +79,10 @@ pub(crate) fn witness_disk(broker: &Broker) -> Option<WitnessDisk> {
 
 /// Returns a recent error of tiered storage, or the error that has stopped a leader's uploads.
 pub(crate) fn tier_error(broker: &Broker) -> Option<String> {
-    let (tier, missing) = (&broker.partitions.tier, broker.node.missing_tier_store().map(|error| error.to_string()));
-    missing.or_else(|| tier.last_error(&broker.node)).or_else(|| tier.status().into_iter().find_map(|led| led.error))
+    let tier = &broker.partitions.tier;
+    let unusable = broker.node.missing_tier_store().or(broker.node.tier_store.rounds.get().err());
+    let unusable = unusable.map(|error| error.to_string());
+    unusable.or_else(|| tier.last_error(&broker.node)).or_else(|| tier.status().into_iter().find_map(|led| led.error))
 }
 
 fn leads_on_full_disk(broker: &Broker) -> bool {

@@ -21,6 +21,8 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
         |image: &Image| image.tiers.deletions().next().is_some() && image.cluster.tier_caretaker() == Some(node.id);
     let mut published = node.published.clone();
     while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
+        // The writes that also wait for the ownership must end before the listing. The sweep reports any error.
+        let _ = async { node.tier_store()?.await_ownership().await }.await;
         tokio::time::sleep(CHECK_INTERVAL).await;
         for deletion in Vec::from_iter(controller::due_tier_deletions(&seen.image, node.host.clock.now_ms())) {
             match sweep(&node, &seen.image.tiers, &deletion).await {

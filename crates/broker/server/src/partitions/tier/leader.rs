@@ -90,8 +90,9 @@ pub(super) struct Leader {
     pub(super) has_work: Arc<Notify>,
 }
 
-/// Starts the backups, the erasures and the search for leaderships. They run until the broker stops.
+/// Starts the heartbeat, the backups, the erasures and the search for leaderships. They run until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions) {
+    node.spawn_until_stop(super::heartbeat::run(Arc::clone(node)));
     node.spawn_until_stop(super::backup::run(Arc::clone(node), Arc::clone(&partitions.tier)));
     node.spawn_until_stop(super::erasures::run(Arc::clone(node), Arc::clone(&partitions.tier)));
     node.spawn_until_stop(follow_terms(Arc::clone(node), Arc::clone(&partitions.tier), Arc::clone(&partitions.served)));

@@ -7,6 +7,7 @@
 //! | `pieces`, `backup` | what only a restore reads: the newest records, and the metadata |
 //! | `erasures`, `rewrite` | remove erased records from the store |
 //! | `status` | waiting segments and errors |
+//! | `heartbeat` | the store's identity, and its owner |
 //! | `deletion` | deletes the folders of topics that are no longer tiered |
 //! | `downloads` | loads manifests, indexes and chunks in the background, and caches them |
 //! | `start`, `start_loads` | start a log at the tier's end, and allow local retention |
@@ -16,6 +17,7 @@ pub(crate) mod backup;
 pub(crate) mod deletion;
 mod downloads;
 pub(crate) mod erasures;
+mod heartbeat;
 pub(crate) mod leader;
 mod lookup;
 mod pieces;

@@ -116,7 +116,7 @@ impl Leader {
             builder.push(&batches).map_err(damage_in(&self.folder.log_key(old)))?;
             upload.write(batches).await?;
         }
-        upload.finish().await?;
+        store.finish(upload).await?;
         let (copy, chunks) = builder.finish(old.end_offset);
         store.put(&self.folder.index_key(&copy), seal_twice(&TierIndex { chunks, ..TierIndex::clone(&index) })).await?;
         Ok(TierObject { max_timestamp: old.max_timestamp, ..copy })

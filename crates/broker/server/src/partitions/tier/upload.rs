@@ -144,6 +144,10 @@ impl Copier<'_> {
     /// Commits the newest complete manifest, if it is newer than the pointer.
     async fn adopt(&self, pointer: &TierPointer, listing: &Listing<'_>) -> Result<bool, TierError> {
         let Leader { node, tier, folder, .. } = self.leader;
+        // The owner's records must not replace those of a copy.
+        if node.published().image.tiers.is_barred() {
+            return Err(StoreError::Barred.into());
+        }
         for name in listing.newer_manifests() {
             if let Some(newer) = listing.adoption(&*tier.manifest(node, folder, &name.to_string()).await?, name) {
                 let is_saved = self.save_overlap(pointer.end, newer.end).await?;
@@ -302,7 +306,7 @@ impl Copier<'_> {
         if chunks.is_empty() {
             return Err(ExportError::Changed.into());
         }
-        upload.finish().await?;
+        store.finish(upload).await?;
         let index =
             TierIndex { chunks, aborted: aborted.into_iter().map(abort).collect(), producers: exported.producers };
         store.put(&folder.index_key(&object), seal_twice(&index)).await?;

@@ -150,6 +150,7 @@ pub enum Change {
     SkipTable { id: String, location: String },
     CompleteErasure { id: String },
     Restore { backup: String, erasure: Option<String> },
+    ClaimStore,
     ChangeSchemas { method: String, path: String, query: String },
     AlterSettings { settings: Vec<Setting> },
     ReplaceSettings { settings: Vec<Setting> },

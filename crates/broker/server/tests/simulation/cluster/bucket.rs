@@ -27,6 +27,8 @@ pub enum Outage {
     LosesResponses,
     /// A call fails, and its change happens seconds later.
     Late,
+    /// The calls succeed in an empty mount point, which the volume hides later.
+    Unmounted,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +57,7 @@ pub struct State {
     /// The nodes that have sent a request.
     pub users: BTreeSet<i32>,
     pub has_range_read: bool,
+    mount_point: Option<Box<State>>,
 }
 
 impl State {
@@ -64,6 +67,10 @@ impl State {
             self.written_late.extend(change.1.is_some().then(|| change.0.clone()));
             self.apply(change);
         }
+    }
+
+    fn visible(&mut self, outage: Option<Outage>) -> &mut State {
+        if outage == Some(Outage::Unmounted) { self.mount_point.get_or_insert_default() } else { self }
     }
 
     fn apply(&mut self, (key, content): Change) {
@@ -118,16 +125,16 @@ impl Client {
         changes: Vec<Change>,
         read: impl FnOnce(&mut State) -> T,
     ) -> Result<T, StoreError> {
-        let outage = self.bucket.state().outages.get(&self.node).copied();
-        let outage = outage.filter(|(_, until, one_in)| uptime() < *until && self.random.below(*one_in) == 0);
-        let outage = outage.map(|(outage, ..)| outage);
+        let outage = self.outage();
         self.travel(outage).await;
         self.bucket.state().users.insert(self.node);
         changes.into_iter().for_each(|change| self.change(change, outage));
-        let result = read(&mut self.bucket.state());
+        let result = read(self.bucket.state().visible(outage));
         self.travel(outage).await;
         match outage {
             None | Some(Outage::Slow) => Ok(result),
+            // A mount fails the running calls.
+            Some(Outage::Unmounted) if self.outage() == outage => Ok(result),
             Some(Outage::Hangs) => {
                 sleep(TIMEOUT).await;
                 Err(StoreError::TimedOut(key.into()))
@@ -136,13 +143,19 @@ impl Client {
         }
     }
 
+    fn outage(&self) -> Option<Outage> {
+        let outage = self.bucket.state().outages.get(&self.node).copied();
+        let outage = outage.filter(|(_, until, one_in)| uptime() < *until && self.random.below(*one_in) == 0);
+        outage.map(|(outage, ..)| outage)
+    }
+
     fn change(&self, change: Change, outage: Option<Outage>) {
         debug!(key = change.0, bytes = change.1.as_ref().map(Bytes::len), ?outage, "the store receives a change");
         let mut state = self.bucket.state();
         match outage {
             Some(Outage::Fails | Outage::Hangs) => {}
             Some(Outage::Late) => state.pending.push((uptime() + self.duration(4_000), change)),
-            _ => state.apply(change),
+            _ => state.visible(outage).apply(change),
         }
     }
 

@@ -190,6 +190,7 @@ impl Features {
         self.cleanup.is_compacted = false;
         self.enable(Feature::Tiering);
         self.settings.extend(TIERING.iter().map(|(name, values)| (*name, any_of(random, values))));
+        self.settings.push(("yeoul.tier.heartbeat.interval.ms", "800"));
     }
 
     pub fn has(&self, feature: Feature) -> bool {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::sim::SeededRandom;
 use host::threads::uptime;
 use protocol::Uuid;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -148,7 +149,9 @@ impl Tiers {
         let is_piece_of = |key: &str, it: &Tiered| {
             key.starts_with(&tier::pieces::prefix(&it.folder)) && !tier::pieces::is_garbage(key, it.pointer.end)
         };
-        let is_backup = |key: &str| key.contains("/backup/") || partitions.iter().any(|it| is_piece_of(key, it));
+        let is_backup = |key: &str| {
+            key.contains("/backup/") || key.contains("/store/") || partitions.iter().any(|it| is_piece_of(key, it))
+        };
         let state = self.bucket.state();
         let stored = state.objects.keys().filter(|key| !is_backup(key) && !self.awaits_second_sweep(key));
         named.symmetric_difference(&stored.cloned().collect()).cloned().collect()
@@ -221,6 +224,10 @@ impl Cluster<'_> {
         use Outage::*;
         let outage = self.clients.any_of(&[Fails, Hangs, Slow, LosesResponses, Late, Late]);
         let (nodes, one_in) = (self.clients.any_of(&[id..=id, self.layout.ids()]), self.clients.any_of(&[1, 2, 6]));
+        // Before its identity, nothing tells a store from a mount point.
+        let has_identity = self.clients.tiers.newest.borrow().image.tiers.store_id().is_some();
+        let is_unmounted = has_identity && SeededRandom::new(until.as_micros() as u64).below(4) == 0;
+        let (outage, one_in) = if is_unmounted { (Unmounted, 1) } else { (outage, one_in) };
         info!(?outage, ?nodes, one_in, "the store begins to fail");
         self.clients.tiers.bucket.state().outages.extend(nodes.map(|id| (id, (outage, until, one_in))));
     }
@@ -240,6 +247,7 @@ impl Cluster<'_> {
     pub(super) fn run_store(&self) {
         let tiers = &self.clients.tiers;
         tiers.bucket.state().complete_late_changes();
+        assert!(!tiers.newest.borrow().image.tiers.is_barred(), "the cluster takes itself for a copy");
         tiers.partitions().iter().for_each(|partition| tiers.check_pointer(self.clients, partition));
     }
 
@@ -263,11 +271,23 @@ impl Cluster<'_> {
 }
 
 mod tests {
-    use host::sim::SeededRandom;
-
     use super::super::bad_machines::scenario;
     use super::super::layout::Layout;
     use super::*;
+
+    #[test]
+    fn no_commit_names_an_object_in_a_bare_mount_point() {
+        let mut layout = Layout::of(1..=3, 1..=3);
+        layout.features.enable_tiering(&SeededRandom::new(0));
+        scenario(layout, |cluster| {
+            let bucket = &cluster.clients.tiers.bucket;
+            let has_identity = || bucket.state().objects.keys().any(|key| key.ends_with(".identity"));
+            cluster.run_until("the store has its identity", |_| has_identity());
+            let duration = Duration::from_secs(3);
+            bucket.state().outages.extend((1..=3).map(|id| (id, (Outage::Unmounted, uptime() + duration, 1))));
+            cluster.run_for(duration);
+        });
+    }
 
     #[test]
     #[should_panic(expected = "the listing differs")]

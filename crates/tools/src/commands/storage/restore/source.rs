@@ -12,7 +12,7 @@ use protocol::messages::{
     ErasureRecord, RestoreTierRequest, RestoredPartition, RestoredSetting, TierGroup, TierGroups, TierMetadata,
     TierSchemas,
 };
-use store::Store;
+use store::{Store, StoreError};
 use tier::backup::{self, BackupName, Subject};
 use tier::restore::LEADER_EPOCH_STEP;
 
@@ -104,11 +104,19 @@ impl Source {
         self.image.topics.iter().map(AsRef::as_ref).filter(|topic| !is_internal(&topic.name))
     }
 
+    /// Returns the names of the backups, newest first. Fails without any, because a bare mount point must not pass for a loss.
+    pub(super) async fn backups(&self) -> Result<Vec<BackupName>, Fault> {
+        let names = newest_first(&*self.store, &backup::prefix(&self.cluster_id, self.id)).await?;
+        let vanished =
+            || Fault::Store(StoreError::Failed("the backup has vanished, as if its volume was unmounted".into()));
+        Some(names).filter(|names| !names.is_empty()).ok_or_else(vanished)
+    }
+
     /// Returns the groups of the newest intact backups, and the damage.
     pub(super) async fn groups(&self) -> Result<(Vec<TierGroup>, Vec<String>), Fault> {
         let prefix = backup::prefix(&self.cluster_id, self.id);
         let (mut groups, mut damage, mut done) = (Vec::new(), Vec::new(), Subject::Metadata);
-        for name in newest_first(&*self.store, &prefix).await? {
+        for name in self.backups().await? {
             if matches!(name.subject, Subject::Groups(_))
                 && name.subject != done
                 && let Some(backup) =
@@ -124,7 +132,7 @@ impl Source {
     /// Returns the newest intact backup of the schemas, and the damage.
     pub(super) async fn schemas(&self) -> Result<(Option<TierSchemas>, Vec<String>), Fault> {
         let (prefix, mut damage) = (backup::prefix(&self.cluster_id, self.id), Vec::new());
-        for name in newest_first(&*self.store, &prefix).await?.iter().filter(|it| it.subject == Subject::Schemas) {
+        for name in self.backups().await?.iter().filter(|it| it.subject == Subject::Schemas) {
             if let Some(backup) = unless_damaged(load(&*self.store, &format!("{prefix}/{name}")).await, &mut damage)? {
                 return Ok((Some(backup), damage));
             }

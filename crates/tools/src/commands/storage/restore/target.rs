@@ -44,7 +44,8 @@ pub(super) async fn describe(cluster: &Cluster) -> Result<RestoreTierResponse, F
     })
 }
 
-async fn send(cluster: &Cluster, request: &RestoreTierRequest) -> Result<RestoreTierResponse, ClientError> {
+/// Repeats the request while its error is temporary.
+pub(crate) async fn send(cluster: &Cluster, request: &RestoreTierRequest) -> Result<RestoreTierResponse, ClientError> {
     retry(cluster, async |cluster| {
         let response = cluster.call_any(request).await?;
         check(response.error_code, response.error_message.clone()).map(|()| response)

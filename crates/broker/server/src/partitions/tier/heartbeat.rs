@@ -1,0 +1,165 @@
+//! Gives the store its identity, and reads and writes the heartbeat. [`::tier::owner`] has the rules.
+
+use std::path::{Path, absolute};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ::tier::owner::{self, Action, Settings, Watch, heartbeat_key, identity_key};
+use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
+use protocol::Uuid;
+use protocol::messages::CommitTierRequest;
+use quorum::CommittedImage;
+use store::StoreError;
+use tokio::time::timeout;
+
+use crate::node::Node;
+use crate::node::tier_store::TierStore;
+
+const IDENTITY: &str = "A cluster of Yeoul recognizes its store by the name of this file. Do not delete it.\n";
+
+/// Runs until the node stops. Without the feature, it has no timer.
+pub(super) async fn run(node: Arc<Node>) {
+    let mut published = node.published.clone();
+    while let Ok(Some(store_id)) = published.wait_for(|it| id_of(it).is_some()).await.map(|it| id_of(&it)) {
+        let Ok(store) = node.tier_store() else { return };
+        let mut task = Heartbeats { node: &node, store, store_id, watch: new_watch(&node) };
+        task.follow().await;
+        let _ = node.tier_store.rounds.send_replace(Ok(()));
+        if let Err(error) = task.release().await {
+            tracing::warn!(%error, "the store keeps the identity of this cluster. You can delete it");
+        }
+    }
+}
+
+/// Returns the id that the store has, or will get.
+fn id_of(committed: &CommittedImage) -> Option<Uuid> {
+    committed.image.tiers.store_id().or(committed.image.tiers.id())
+}
+
+fn settings(node: &Node) -> Settings {
+    let config = node.config();
+    let url = config.tier.url.as_deref().map(Path::new);
+    let mut defaults = config.node.log_dirs.iter().flat_map(|dir| absolute(dir.join(config::Tier::DEFAULT_FOLDER)));
+    Settings {
+        incarnation_id: node.tier_store.incarnation_id,
+        interval_ms: config.tier.heartbeat_interval_ms,
+        // A controller resigns after 1.5 times this timeout without a majority.
+        stale_ms_max: 2 * i64::from(config.get(CONTROLLER_QUORUM_FETCH_TIMEOUT_MS)),
+        is_private: defaults.any(|folder| Some(&*folder) == url),
+    }
+}
+
+fn new_watch(node: &Node) -> Watch {
+    Watch::new(settings(node), node.host.random.next_u64().cast_signed())
+}
+
+struct Heartbeats<'a> {
+    node: &'a Node,
+    store: TierStore,
+    store_id: Uuid,
+    watch: Watch,
+}
+
+impl Heartbeats<'_> {
+    /// Returns when the feature is disabled.
+    async fn follow(&mut self) {
+        let pause = Duration::from_millis(settings(self.node).pause_ms().unsigned_abs());
+        let mut published = self.node.published.clone();
+        while id_of(&published.get()) == Some(self.store_id) {
+            let recorded = published.get().image.tiers.store_id();
+            let result = self.round().await.inspect_err(|_| self.watch.note_failure());
+            let previous = self.node.tier_store.rounds.send_replace(result.clone());
+            if let (Ok(()), Err(error)) = (previous, result) {
+                tracing::error!("tiered storage has failed: {error}");
+            }
+            let woken = timeout(pause, published.wait_for(|it| it.image.tiers.store_id() != recorded)).await;
+            if matches!(woken, Ok(Err(_))) {
+                // The node stops, and drops this task.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// A later round repeats what the controller has not answered.
+    async fn round(&mut self) -> Result<(), StoreError> {
+        let image = &self.node.published().image;
+        let Some(registered) = self.registered().filter(|_| !image.tiers.is_barred()) else {
+            self.watch = new_watch(self.node);
+            return if image.tiers.is_barred() { Err(StoreError::Barred) } else { Ok(()) };
+        };
+        if image.tiers.store_id().is_none() {
+            return self.identify().await;
+        }
+        let found = self.store.heartbeat(self.store_id).await?;
+        match self.watch.note_read(&found, &registered, self.node.host.clock.uptime_ms()) {
+            Action::Wait => {}
+            Action::Bar => self.record(true).await,
+            // A broker that the heartbeat omits would take its own cluster for a copy.
+            _ if self.node.catch_up().await.is_err() => {}
+            action => {
+                self.store.check_identity().await?;
+                // The wait for the controller can outdate the decision.
+                if self.store.heartbeat(self.store_id).await? == found {
+                    self.write(action).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the incarnation ids of all brokers, if this process is among them.
+    fn registered(&self) -> Option<Vec<Uuid>> {
+        let ids = Vec::from_iter(self.node.published().image.cluster.brokers().map(|broker| broker.incarnation_id));
+        ids.contains(&self.node.tier_store.incarnation_id).then_some(ids)
+    }
+
+    /// Only the caretaker stores the identity, so that brokers with different stores notice that.
+    async fn identify(&mut self) -> Result<(), StoreError> {
+        let node = self.node;
+        let is_current = node.catch_up().await.is_ok();
+        let image = &node.published().image;
+        if !is_current || image.tiers.store_id().is_some() || image.cluster.tier_caretaker() != Some(node.id) {
+            return Ok(());
+        }
+        let key = identity_key(&node.cluster_id, self.store_id);
+        match self.store.unchecked.get(&key).await {
+            Err(StoreError::NotFound(_)) => {
+                let folders = self.store.unchecked.folders(&node.cluster_id).await?;
+                if !owner::may_identify(image, &node.cluster_id, &folders) {
+                    return Err(StoreError::Unidentified(key));
+                }
+                // A store without an identity has no owner to wait for.
+                self.write(Action::Beat).await?;
+                self.store.unchecked.put(&key, IDENTITY.into()).await?;
+            }
+            found => _ = found?,
+        }
+        self.record(false).await;
+        Ok(())
+    }
+
+    async fn write(&mut self, action: Action) -> Result<(), StoreError> {
+        let Some(registered) = self.registered() else { return Ok(()) };
+        let heartbeat = self.watch.heartbeat(action, registered);
+        self.store
+            .unchecked
+            .put(&heartbeat_key(&self.node.cluster_id, self.store_id), ::tier::seal(&heartbeat))
+            .await?;
+        self.watch.note_write(heartbeat, self.node.host.clock.uptime_ms());
+        Ok(())
+    }
+
+    async fn record(&self, is_barred: bool) {
+        let _ =
+            self.node.commit_tier(CommitTierRequest { store_id: self.store_id, is_barred, ..Default::default() }).await;
+    }
+
+    /// The owner leaves an empty store, because Apache Kafka rejects the default store's folder.
+    async fn release(&self) -> Result<(), StoreError> {
+        if !owner::permits(&self.store.heartbeat(self.store_id).await?, self.node.tier_store.incarnation_id) {
+            return Ok(());
+        }
+        let keys = [identity_key, heartbeat_key].map(|key| key(&self.node.cluster_id, self.store_id));
+        self.store.unchecked.delete(&keys).await
+    }
+}

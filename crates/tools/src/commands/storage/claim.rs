@@ -1,0 +1,48 @@
+//! `yeoul storage claim`: lifts the bar of a cluster that has seen another owner of its store.
+
+use std::io::Write;
+
+use clap::Args;
+use protocol::messages::RestoreTierRequest;
+use serde_json::json;
+
+use super::connect;
+use super::restore::target::send;
+use crate::commands::HELP;
+use crate::connection::{Brokers, block_on};
+use crate::terminal::failure::Failure;
+use crate::terminal::table::{Form, Output};
+
+/// The arguments of `storage claim`.
+#[derive(Args, Debug)]
+#[command(help_template = HELP, before_help = "yeoul storage claim --bootstrap-server 127.0.0.1:9092")]
+pub struct ClaimArgs {
+    /// Lift the bar. Without this flag, the command changes nothing
+    #[arg(long)]
+    execute: bool,
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    brokers: Brokers,
+}
+
+/// Runs the command. It also succeeds if the cluster is not barred.
+pub fn run(args: &ClaimArgs, out: &mut impl Write) -> Result<(), Failure> {
+    let request = RestoreTierRequest { claims_store: true, validate_only: !args.execute, ..Default::default() };
+    let response = block_on(async { Ok(send(&connect(&args.brokers).await?, &request).await?) })?;
+    let url = response.url;
+    let text = match (response.was_barred, args.execute) {
+        (was_barred, executed) if args.form.output == Output::Json => {
+            json!({"store": url, "wasBarred": was_barred, "executed": executed}).to_string()
+        }
+        (false, _) => format!("This cluster is not barred from {url}. Nothing was changed."),
+        (true, false) => format!(
+            "This cluster is barred from {url}. As the owner, it would delete objects that the other copy needs.\n\
+             Nothing was changed. If the other copy has stopped for good, add --execute."
+        ),
+        (true, true) => format!(
+            "This cluster will claim {url}, unless the other copy still runs. Check `yeoul status` in a minute."
+        ),
+    };
+    Ok(writeln!(out, "{text}")?)
+}

@@ -1,0 +1,70 @@
+"""A bare mount point takes the place of the store, or a copy of the cluster reaches the store."""
+
+import json
+import shutil
+import subprocess
+
+from tests.harness.broker import yeoul_binary
+from tests.harness.checks import check, same
+from tests.harness.erasures import erase_offsets
+from tests.replication.cluster.voters import wait_for_line
+from tests.storage.tiering.backups import add_secret, tier_of, wait_until_erased
+from tests.storage.tiering.operation import disables_feature
+from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, History, TieredCluster
+
+# A busy machine must not silence the owner.
+PROPERTIES = SHORT_INTERVALS | {"yeoul.tier.heartbeat.interval.ms": 3_000}
+
+
+def wait_for_status(cluster, text):
+    command = [yeoul_binary(), "status", "--bootstrap-server", cluster.bootstrap]
+    cluster.until(lambda: text in " ".join(subprocess.run(command, capture_output=True, text=True).stdout.split()), f"the status says: {text}")
+
+
+def unmounted(cluster):
+    """first uploads, backups, deletions and erasures wait for the volume, and the identity stays until the feature is disabled"""
+    old, store = History(cluster, "old"), cluster.store.path
+    offset, secret = add_secret(old)
+    old.wait_until_only_in_tier()
+    (identity,) = store.rglob("*.identity")
+    written = identity.stat().st_mtime_ns
+    cluster.kill()
+    volume = store.rename(store.with_name("volume"))
+    store.mkdir()
+    cluster.start().wait_until_in_sync()
+    new = History(cluster, "new").add()
+    (erasure_id,) = erase_offsets(cluster[1], old.name, [offset])
+    old.delete()
+    wait_for_status(cluster, "Mount its volume")
+    cluster.until(lambda: "lacks its identity" in (tier_of(cluster[1], erasure_id).get("obstacle") or ""), "the receipt has the error")
+    same((cluster.store.keys(), new.offset(EARLIEST_LOCAL)), ([], 0))
+    volume.rename(store)
+    wait_until_erased(old, erasure_id, secret)
+    new.wait_until_only_in_tier().check_records().delete()
+    same(identity.stat().st_mtime_ns, written)
+    cluster.until(lambda: disables_feature(cluster[1]), "the feature is disabled")
+    cluster.until(lambda: not any(store.iterdir()), "the store is empty")
+
+
+def copied(cluster):
+    """a copy deletes nothing, and stays barred after the original has stopped, until it claims the store"""
+    topic = History(cluster, "shared").add().wait_until_only_in_tier()
+    copy = TieredCluster(f"{cluster.home}/copy", [node.roles for node in cluster.nodes], cluster.store, PROPERTIES)
+    for node in cluster.nodes:
+        node.pause()
+    for node in cluster.nodes:
+        shutil.copytree(node.data, copy[node.id].data)
+    for node in cluster.nodes:
+        node.resume()
+    with copy:
+        copy.yeoul("topics", "--delete", "--topic", topic.name)
+        wait_for_line(copy[1], "another copy of this cluster owns the store")
+        topic.add().wait_until_only_in_tier().check_records()
+        cluster.kill()
+        copy.restart()
+        wait_for_status(copy, "yeoul storage claim")
+        preview = json.loads(copy.yeoul("storage", "claim", "--output", "json").stdout)
+        same(preview, {"store": cluster.store.url, "wasBarred": True, "executed": False})
+        check(topic.objects(".log"), "the copy has deleted the objects")
+        copy.yeoul("storage", "claim", "--execute")
+        copy.until(lambda: not topic.objects(), "the new owner deletes the objects")
