@@ -8,7 +8,7 @@ from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same
 from tests.harness.erasures import erase_offsets
 from tests.replication.cluster.voters import wait_for_line
-from tests.storage.tiering.backups import add_secret, tier_of, wait_until_erased
+from tests.storage.tiering.backups import add_secret, holders, tier_of, wait_until_erased
 from tests.storage.tiering.operation import disables_feature
 from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, History, TieredCluster
 
@@ -23,9 +23,9 @@ def wait_for_status(cluster, text):
 
 def unmounted(cluster):
     """first uploads, backups, deletions and erasures wait for the volume, and the identity stays until the feature is disabled"""
-    old, store = History(cluster, "old"), cluster.store.path
+    old, store = History(cluster, "old").keep_local(), cluster.store.path
     offset, secret = add_secret(old)
-    old.wait_until_only_in_tier()
+    cluster.until(lambda: holders(old, secret), "the store has the record")
     (identity,) = store.rglob("*.identity")
     written = identity.stat().st_mtime_ns
     cluster.kill()
