@@ -142,6 +142,17 @@ def apache_kafka_gets_other_commands_and_can_be_awaited(home):
         check((done := status(cluster[1], "--wait")).returncode == 0 and "You can stop a node" in done.stdout, done)
 
 
+def a_failed_change_names_the_old_passwords(home):
+    with with_consoles(home, (CONTROLLER, BROKER)) as cluster:
+        wait_for_console(cluster[2])
+        browser = Browser(cluster[2])
+        browser.api("/users", "POST", {"name": "shop", "password": "old"}, 201)
+        cluster[1].kill()
+        error = browser.api("/users/shop/password", "PUT", {"password": "new"}, 503)
+        check("The old password can still work with SCRAM-SHA-256, SCRAM-SHA-512" in error["message"], error)
+        cluster.start(1)
+
+
 def run(suite):
     def resume(cluster):
         for node in cluster.nodes:
@@ -151,5 +162,5 @@ def run(suite):
         suite.nightly_step("two killed nodes are one critical problem", two_of_three_nodes_fail, f"{home}/killed", Node.kill, Cluster.start)
         suite.nightly_step("two paused nodes are one critical problem", two_of_three_nodes_fail, f"{home}/paused", Node.pause, resume)
         for step in (clients_work_without_controllers, a_lost_partition_returns_empty, truncated_messages_can_be_read,
-                     apache_kafka_gets_other_commands_and_can_be_awaited):
+                     a_failed_change_names_the_old_passwords, apache_kafka_gets_other_commands_and_can_be_awaited):
             suite.nightly_step(step.__name__.replace("_", " "), step, f"{home}/{step.__name__}")

@@ -188,6 +188,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "ACL, 쿼터, 위임 토큰, 열려 있는 연결은 그대로 남습니다.",
     ),
     ("The change failed for {mechanism}.", "{mechanism} 변경에 실패했습니다."),
+    (
+        "The old password can still work with {mechanisms}. Repeat the change until it succeeds.",
+        "{mechanisms}에서는 이전 비밀번호가 아직 유효할 수 있습니다. 성공할 때까지 변경을 반복하세요.",
+    ),
     ("Enter a password of 1 to 1,024 bytes.", "1~1,024바이트의 비밀번호를 입력하세요."),
     (
         "Enter a name of 1 to 255 bytes, without `User:`, `*` and invisible characters.",

@@ -165,10 +165,40 @@ async fn alter(cx: &Context, mechanism: ScramMechanism, request: AlterUserScramC
     check(&outcome, result.error_code, result.error_message.as_deref())
 }
 
+/// Sends the requests in a task of their own, so that a closed browser cannot stop them halfway. An error names the mechanisms with
+/// which the old password can still work.
+async fn alter_all(
+    cx: &Context,
+    user: &str,
+    requests: Vec<(ScramMechanism, AlterUserScramCredentialsRequest)>,
+) -> Result<()> {
+    let mut unchanged = credentials(&cx.inspector().image(), user);
+    let task_cx = cx.clone();
+    let task = tokio::spawn(async move {
+        for (mechanism, request) in requests {
+            alter(&task_cx, mechanism, request).await.map_err(|error| with_unchanged(&task_cx, error, &unchanged))?;
+            unchanged.retain(|(other, _)| *other != mechanism);
+        }
+        Ok(())
+    });
+    task.await.map_err(|error| unanswered(cx, error))?
+}
+
+fn with_unchanged(cx: &Context, error: Error, unchanged: &Credentials) -> Error {
+    let names = Vec::from_iter(unchanged.iter().map(|(mechanism, _)| mechanism.name())).join(", ");
+    let warning = t!(
+        cx,
+        "The old password can still work with {mechanisms}. Repeat the change until it succeeds.",
+        mechanisms = names
+    );
+    Error { message: html! { (error.message) @if !unchanged.is_empty() { " " (warning) } }, ..error }
+}
+
 async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentials) -> Result<()> {
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
         return Err(Error::invalid(t!(cx, "Enter a password of 1 to 1,024 bytes.")).field("password"));
     }
+    let (mut requests, mut salts) = (Vec::new(), Vec::new());
     for &(mechanism, iterations) in credentials {
         let (name, password) = (user.to_owned(), password.to_owned());
         let salt = random_secret(&*cx.inspector().host().random).into_bytes();
@@ -184,11 +214,13 @@ async fn store(cx: &Context, user: &str, password: &str, credentials: &Credentia
             }
         });
         let upsertion = hashing.await.map_err(|error| unanswered(cx, error))?;
-        let salt = upsertion.salt.clone();
-        alter(cx, mechanism, AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() })
-            .await?;
-        until_published(cx, |image| image.security.scram(mechanism.code(), user).is_some_and(|it| it.salt == salt))
-            .await;
+        salts.push((mechanism.code(), upsertion.salt.clone()));
+        requests
+            .push((mechanism, AlterUserScramCredentialsRequest { upsertions: vec![upsertion], deletions: Vec::new() }));
+    }
+    alter_all(cx, user, requests).await?;
+    for (code, salt) in salts {
+        until_published(cx, |image| image.security.scram(code, user).is_some_and(|it| it.salt == salt)).await;
     }
     Ok(())
 }
@@ -227,10 +259,11 @@ async fn delete(cx: Context, input: UserDeletion) -> Result<Outcome> {
         return Ok(outcome);
     }
     outcome.check_lockout(&cx, input.accept_lockout)?;
-    for (mechanism, _) in all {
+    let requests = all.into_iter().map(|(mechanism, _)| {
         let deletions = vec![ScramCredentialDeletion { name: cx.name().to_owned(), mechanism: mechanism.code() }];
-        alter(&cx, mechanism, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await?;
-    }
+        (mechanism, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() })
+    });
+    alter_all(&cx, cx.name(), requests.collect()).await?;
     until_published(&cx, |image| credentials(image, cx.name()).is_empty()).await;
     Ok(Outcome { applied: true, ..outcome })
 }
