@@ -120,3 +120,34 @@ async fn a_small_request_cannot_request_thousands_of_large_results() {
     assert_eq!(found.map(|(_, is_answered)| is_answered), [true, false, false, true, false]);
     server.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_request_cannot_multiply_a_large_group_beyond_the_budget() {
+    let _alone = MEASURING.lock().await;
+    let data = tempfile::tempdir().unwrap();
+    let settings = [
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("offsets.topic.num.partitions", "1"),
+        ("yeoul.state.groups.bytes.max", "1000000000"),
+    ];
+    let server = support::start_with(data.path(), &settings).await;
+    let mut client = Client::connect(&server).await;
+    let find = m::FindCoordinatorRequest { key: "g".into(), ..Default::default() };
+    // The budget has at most 256 MiB, and each repetition needs two copies.
+    let metadata = vec![0; 45 << 20].into();
+    let join = m::JoinGroupRequest {
+        group_id: "g".into(),
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        protocol_type: "test".into(),
+        protocols: vec![m::join_group_request::JoinGroupRequestProtocol { name: "p".into(), metadata }],
+        ..Default::default()
+    };
+    while client.ask(&find, 1).await.is_err() {}
+    client.ask(&join, 3).await.unwrap();
+    for (count, is_answered) in [(1, true), (4, false)] {
+        let describe = m::DescribeGroupsRequest { groups: vec!["g".into(); count], ..Default::default() };
+        assert_eq!(amplification(&server, describe, 5).await.1, is_answered);
+    }
+    server.stop().await.unwrap();
+}

@@ -1,5 +1,9 @@
 //! The memory that requests need for their lists. An entry can have two bytes, while its result needs hundreds or thousands.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::keys::broker::OFFSET_METADATA_MAX_BYTES;
+use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::{ApiKey, Message, Reader, Weights, messages as m};
 
 use super::Row;
@@ -17,6 +21,8 @@ pub(super) const OFFSET_WEIGHTS: Weights = Weights { outer: 1024, inner: 3072 };
 pub(super) const SETTINGS_BYTES: usize = 8 * 1024;
 /// How often a request may name the same entry. Each time, the broker copies its state again.
 const REPETITIONS_MAX: usize = 4;
+/// A description exists as a result, and then as an encoded response.
+const STATE_COPIES: usize = 2;
 /// The parser of regular expressions needs up to this many bytes for each byte.
 const REGEX_FACTOR: usize = 512;
 /// A regular expression in a shorter heartbeat needs little memory.
@@ -38,8 +44,12 @@ pub(super) fn estimate(broker: &Broker, row: &Row, body: &Reader, version: i16) 
         // Twice the weights leave room for names and replicas.
         within(bytes_max.saturating_add(partitions * 2 * (row.weights.outer + row.weights.inner)))
     };
-    let with_further = |bytes| bytes + further_bytes(broker, row.key, body, version).min(bytes_max / 2);
-    let estimate = || within(bytes_max).or_else(with_partitions).map(with_further);
+    let with_further = |bytes: usize| {
+        let copies = copied_bytes(described(broker, row.key, body, version).unwrap_or_default(), bytes_max)?;
+        // Two requests of this size never run at once.
+        Some(bytes + (copies + further_bytes(broker, row.key, body, version)).min(bytes_max / 2))
+    };
+    let estimate = || within(bytes_max).or_else(with_partitions).and_then(with_further);
     let bytes = if body.remaining() > LONG_ESTIMATE_BYTES { long_work::run_blocking(estimate) } else { estimate() };
     let advice = "split the request, or set queued.max.request.bytes above that and restart the broker";
     let too_large =
@@ -55,20 +65,67 @@ fn further_bytes(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> u
         // The copies of a schema on its way to the parser and to the log.
         ApiKey::CALL_REGISTRY => 4 * body.remaining(),
         ApiKey::DESCRIBE_ERASURES => {
-            let decode = |mut body| m::DescribeErasuresRequest::decode(&mut body, version);
-            let request = body.peek(body.remaining()).and_then(decode);
-            request.map_or(0, |request| erasures::response_bytes(&request, &broker.node.published().image))
+            peek(body, version).map_or(0, |request| erasures::response_bytes(&request, &broker.node.published().image))
         }
         ApiKey::CONSUMER_GROUP_HEARTBEAT if body.remaining() > SHORT_HEARTBEAT_BYTES => {
-            let decode = |mut body| m::ConsumerGroupHeartbeatRequest::decode(&mut body, version);
-            let request = body.peek(body.remaining()).and_then(decode);
-            request
-                .ok()
-                .and_then(|request| request.subscribed_topic_regex)
-                .map_or(0, |regex| regex.len() * REGEX_FACTOR)
+            let request = peek::<m::ConsumerGroupHeartbeatRequest>(body, version);
+            request.and_then(|request| request.subscribed_topic_regex).map_or(0, |regex| regex.len() * REGEX_FACTOR)
         }
         _ => 0,
     }
+}
+
+fn peek<R: Message>(body: &Reader, version: i16) -> Option<R> {
+    body.peek(body.remaining()).and_then(|mut body| R::decode(&mut body, version)).ok()
+}
+
+/// Returns the groups or transactional ids that a request describes, each with the bytes of the state that its result can copy.
+fn described(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> Option<Vec<(usize, String)>> {
+    let group_ids = match key {
+        ApiKey::DESCRIBE_GROUPS => peek::<m::DescribeGroupsRequest>(body, version)?.groups,
+        ApiKey::CONSUMER_GROUP_DESCRIBE => peek::<m::ConsumerGroupDescribeRequest>(body, version)?.group_ids,
+        ApiKey::SHARE_GROUP_DESCRIBE => peek::<m::ShareGroupDescribeRequest>(body, version)?.group_ids,
+        ApiKey::STREAMS_GROUP_DESCRIBE => peek::<m::StreamsGroupDescribeRequest>(body, version)?.group_ids,
+        ApiKey::DESCRIBE_SHARE_GROUP_OFFSETS => {
+            let groups = peek::<m::DescribeShareGroupOffsetsRequest>(body, version)?.groups;
+            groups.into_iter().map(|group| group.group_id).collect()
+        }
+        ApiKey::OFFSET_FETCH => {
+            let groups = coordinator::offset_fetch_groups(version, peek(body, version)?);
+            return Some(groups.into_iter().flat_map(|group| described_offsets(broker, group)).collect());
+        }
+        ApiKey::DESCRIBE_TRANSACTIONS => {
+            let ids = BTreeSet::from_iter(peek::<m::DescribeTransactionsRequest>(body, version)?.transactional_ids);
+            return Some(ids.into_iter().map(|id| (broker.coordinators.transactions.key_bytes(&id), id)).collect());
+        }
+        _ => return None,
+    };
+    Some(group_ids.into_iter().map(|id| (broker.coordinators.groups.key_bytes(&id), id)).collect())
+}
+
+/// A member asks only for its own partitions, and must not wait for the memory of its whole group.
+/// A request that repeats partitions counts like one that repeats their group.
+fn described_offsets(broker: &Broker, group: OffsetFetchRequestGroup) -> Vec<(usize, String)> {
+    let group_bytes = broker.coordinators.groups.key_bytes(&group.group_id);
+    let Some(topics) = &group.topics else { return vec![(group_bytes, group.group_id)] };
+    let partitions: usize = topics.iter().map(|topic| topic.partition_indexes.len()).sum();
+    let metadata_bytes = partitions * broker.node.config().values().size(OFFSET_METADATA_MAX_BYTES);
+    let copies = repeated_offsets(&group).min(REPETITIONS_MAX);
+    vec![(metadata_bytes.min(group_bytes), group.group_id); copies]
+}
+
+fn repeated_offsets(group: &OffsetFetchRequestGroup) -> usize {
+    let topics = group.topics.iter().flatten();
+    repeated_partitions(topics.map(|topic| ((&topic.name, topic.topic_id), &topic.partition_indexes)))
+}
+
+/// Returns the memory for the results and their encoding. `None` if repetitions alone exceed the budget. A client can always describe
+/// each entry once, because the limit of its table bounds that.
+fn copied_bytes(described: Vec<(usize, String)>, bytes_max: usize) -> Option<usize> {
+    let all: usize = described.iter().map(|(bytes, _)| bytes).sum();
+    let by_id = BTreeMap::from_iter(described.into_iter().map(|(bytes, id)| (id, bytes)));
+    let repeated = all - by_id.values().sum::<usize>();
+    (STATE_COPIES * repeated <= bytes_max).then_some(STATE_COPIES * all)
 }
 
 /// A request whose results are copies of the broker's state, so that the request does not limit their size.
@@ -126,11 +183,7 @@ impl Listing for m::DescribeShareGroupOffsetsRequest {
 impl Listing for m::OffsetFetchRequest {
     /// The result of a partition contains its metadata, which can have 4 KiB.
     fn repetitions(&self) -> usize {
-        let of_groups = self.groups.iter().map(|group| {
-            repeated_partitions(
-                group.topics.iter().flatten().map(|topic| ((&topic.name, topic.topic_id), &topic.partition_indexes)),
-            )
-        });
+        let of_groups = self.groups.iter().map(repeated_offsets);
         let of_old_versions = self.topics.iter().flatten().map(|topic| (&topic.name, &topic.partition_indexes));
         let groups = repetitions(self.groups.iter().map(|group| &group.group_id));
         of_groups.fold(groups.max(repeated_partitions(of_old_versions)), usize::max)
@@ -166,6 +219,15 @@ impl Listing for m::DescribeConfigsRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_repetitions_make_a_description_too_large() {
+        let copied = |ids: &[&str]| copied_bytes(ids.iter().map(|id| (40, (*id).to_owned())).collect(), 100);
+        assert_eq!(
+            [copied(&["a", "b", "c"]), copied(&["a", "a"]), copied(&["a", "a", "a"])],
+            [Some(240), Some(160), None]
+        );
+    }
 
     #[test]
     fn a_partition_is_repeated_also_in_another_list_of_its_topic() {

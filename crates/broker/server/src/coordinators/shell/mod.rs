@@ -183,6 +183,12 @@ impl<S: CoordinatorState> TopicCoordinators<S> {
         active.map_or_else(|| Some(T::default()), |partition| partition.peek(read))
     }
 
+    /// Returns the estimated memory of a key. 0 if this broker does not have its state.
+    pub(crate) fn key_bytes(&self, key: &str) -> usize {
+        let read = |partition| self.peek(partition, |state, live| state.key_bytes(live, key));
+        self.partition_of(key).and_then(read).unwrap_or(0)
+    }
+
     /// Passes a request to each partition that is not empty. A partition that is loading, or that loses the append, repeats it later.
     pub fn announce(&self, request: &S::Request) {
         self.leading.read().active().for_each(|partition| partition.announce(request.clone()));
