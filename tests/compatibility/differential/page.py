@@ -38,6 +38,10 @@ COMPACTION = """
 - While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../decisions/compaction.md#the-cleaner-waits-for-all-replicas).
 - If a log has a leader epoch above 0, Yeoul keeps an empty batch at the start of each epoch. Apache Kafka removes that batch with its last record.
 """
+ABOUT_DIFFERENCES = """These are all intended differences. The suite fails for any other difference.
+
+It does not compare [dead letters](../share-groups.md#dead-letters), for which Yeoul keeps a record that Apache Kafka gives up,
+or [the limits for long lists](../client-budgets.md#requests-with-long-lists)."""
 HEAD = """# APIs
 
 This page lists all {count} APIs that Apache Kafka brokers offer to clients, with the versions that Apache Kafka {kafka} and Yeoul support. A
@@ -108,7 +112,7 @@ def names(pattern):
 def page(kafka, yeoul):
     """The whole page, from the versions that both brokers advertise."""
     rows = "".join(row(key, kafka, yeoul) for key in sorted(broker_apis()))
-    kept = listed("Differences from Apache Kafka", "These are all intended differences. The suite fails for any other difference.", MEANT)
+    kept = listed("Differences from Apache Kafka", ABOUT_DIFFERENCES, MEANT)
     missing = listed("Missing features", "These differences will disappear when Yeoul supports the features.", MISSING) if MISSING else ""
     return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + missing + COMPACTION
 

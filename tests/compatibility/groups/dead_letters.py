@@ -10,6 +10,7 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import default_kind
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import COMBINED, Cluster, error_of
+from tests.operations.console.outages import status
 
 ACCEPT, RELEASE, REJECT = 1, 2, 3
 GROUP_RESOURCE = 32
@@ -146,12 +147,22 @@ def copies_records(cluster):
     source.expect([*letters, source.letter(5, key=b"k0", value=b"zipped")], 6)
 
 
+def give_up_letters(source):
+    """Unlike Apache Kafka, Yeoul keeps the record and reports that, until the group has no dead letter topic."""
+    node = source.leader()
+    source.cluster.until(lambda: f"partition 0 of {source.name}" in status(node).stdout, "yeoul status reports the failing letters")
+    check(source.finished_count() == 0, "the group has finished a record without its letter")
+    configure_group(node, source.name, {"errors.deadletterqueue.topic.name": ""})
+
+
 def needs_consent(cluster):
     for name, letters, configs in (("disabled", "dlq.disabled", {}), ("prefix", "letters", ENABLED)):
         cluster.create_topic(letters, [[1]], configs)
         source = Source(cluster, name, letters)
         source.produce([b"a"])
         source.settle({0: REJECT})
+        if default_kind() == "yeoul":
+            give_up_letters(source)
         source.expect([], 1)
 
 

@@ -154,6 +154,18 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "If it replaces a failed controller, restart it with `--replace`. Otherwise, run `yeoul metadata-quorum --bootstrap-server HOST:PORT --command-config FILE add-controller` with its settings file.",
         "장애가 난 컨트롤러를 교체하는 노드라면 `--replace` 옵션으로 다시 시작하세요. 그렇지 않다면 이 노드의 설정 파일로 `yeoul metadata-quorum --bootstrap-server HOST:PORT --command-config FILE add-controller` 명령을 실행하세요.",
     ),
+    (
+        "Broker {id} cannot write the dead letters of a share group",
+        "{id}번 브로커가 공유 그룹의 데드 레터를 쓰지 못합니다",
+    ),
+    (
+        "The group keeps these messages, and stops when it has used all its record locks.",
+        "그룹은 이 메시지를 보관하며, 레코드 잠금을 모두 쓰면 멈춥니다.",
+    ),
+    (
+        "The broker's log names the group and the cause. Repair the dead letter topic, or give up the letters: delete `errors.deadletterqueue.topic.name` of the group with `yeoul configs`.",
+        "그룹과 원인은 브로커 로그에 있습니다. 데드 레터 토픽을 복구하세요. 데드 레터를 포기하려면 `yeoul configs`로 그룹의 `errors.deadletterqueue.topic.name`을 삭제하세요.",
+    ),
     ("Broker {id} has truncated committed messages", "{id}번 브로커가 커밋된 메시지를 잘라냈습니다"),
     (
         "The leader lacked them after an unclean election or a restored backup. The broker keeps a copy for 7 days.",

@@ -87,10 +87,12 @@ pub enum Fault {
     UnusableLeader,
     /// The same for a follower.
     UnusableFollower,
+    /// A leader cannot write the dead letters of a share group.
+    DeadLettersFail,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Fault; 11] = [
+    pub(crate) const ALL: [Fault; 12] = [
         Fault::KeepsRecords,
         Fault::SavedRecords,
         Fault::SlowFollower,
@@ -102,6 +104,7 @@ impl Fault {
         Fault::WasDamaged,
         Fault::UnusableLeader,
         Fault::UnusableFollower,
+        Fault::DeadLettersFail,
     ];
 
     /// Whether clients of the partition fail until an operator helps.

@@ -208,6 +208,9 @@ pub(super) fn faulty_replicas(partitions: usize, first: &ReplicaFault, connectio
                 "To read them, run `yeoul dump-log --print-data-log --files FILE` on that machine, for each `.saved` file in {path}.",
                 path = name(first.path.as_deref().unwrap_or_default())
             )),
+        Fault::DeadLettersFail => about(say!("Broker {id} cannot write the dead letters of a share group", id = id()))
+            .because(say!("The group keeps these messages, and stops when it has used all its record locks."))
+            .then(say!("The broker's log names the group and the cause. Repair the dead letter topic, or give up the letters: delete `errors.deadletterqueue.topic.name` of the group with `yeoul configs`.")),
         Fault::SlowFollower => about(say!("Broker {id} is too slow to stay in sync", id = id()))
             .because(say!("It delayed messages with `acks=all`, so the leaders continue without it. It returns by itself when it keeps pace."))
             .then(check_machine),

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use config::keys::group::*;
 use coordinator::share_state::SharePartitionKey;
+use diagnostics::{Fault, ReplicaFault};
 use host::HashMap;
 use host::threads::Mutex;
 use meter::{Histogram, Scale};
@@ -18,6 +19,7 @@ use super::delivery::Delivery;
 use super::{dead_letters, driver};
 use crate::Broker;
 use crate::partitions::Partition;
+use crate::partitions::replication::faults;
 use crate::security::client_state::Lease;
 
 /// The number of partitions that can keep a [`Window`](super::window::Window) between two fetches.
@@ -152,6 +154,12 @@ impl Deliveries {
 
     pub(super) fn remove(&self, delivery: &Arc<Delivery>) {
         self.registry.lock().remove(delivery);
+    }
+
+    /// Returns a fault for each share partition whose dead letters fail.
+    pub(crate) fn faults(&self, node_id: i32) -> Vec<ReplicaFault> {
+        let failing = self.all().into_iter().filter(|delivery| delivery.state.lock().letter_error.is_some());
+        failing.map(|delivery| faults::of_log(&delivery.partition().log, Fault::DeadLettersFail, node_id)).collect()
     }
 
     /// Returns all deliveries, in no particular order.

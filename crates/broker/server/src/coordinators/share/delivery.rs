@@ -12,6 +12,7 @@ use storage::{ReadLimit, Watch};
 use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, oneshot};
 
+use super::dead_letters::WriteError;
 use super::deliveries::Deliveries;
 use super::keys;
 use super::window::{DOWNLOADING, KeptWindow, Window};
@@ -61,6 +62,8 @@ pub(super) struct State {
     /// Whether the topic may have grown with key order, and the group has yet to complete the older records of this partition's keys.
     pub(super) is_held: bool,
     pub(super) ended: Option<Failure>,
+    /// Why the last write of dead letters has failed.
+    pub(super) letter_error: Option<WriteError>,
     /// The requests that wait for the next write.
     pub(super) waiters: Vec<Waiter>,
     pub(super) window: Option<KeptWindow>,
@@ -109,6 +112,7 @@ impl Delivery {
             must_read: true,
             is_held: true,
             ended: None,
+            letter_error: None,
             waiters: Vec::new(),
             window: None,
             keys_lease,
@@ -208,6 +212,10 @@ impl Delivery {
         let records = state.records.as_mut().filter(|_| !state.must_read)?;
         let log_start_offset = state.partition.log_start_offset();
         if log_start_offset > records.start_offset() {
+            // A deleted record still gets its letter, without a copy.
+            if records.dead_records().first().is_some_and(|dead| dead.first_offset < log_start_offset) {
+                return None;
+            }
             records.set_log_start(log_start_offset);
             self.work.notify_one();
         }

@@ -15,9 +15,10 @@ use storage::OffsetSpec;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use super::deliveries::settings;
+use super::dead_letters::Writer;
+use super::deliveries::{Deliveries, settings};
 use super::delivery::{Delivery, Failure, Waiter};
-use super::{dead_letters, persister, recovery};
+use super::{persister, recovery};
 use crate::Broker;
 use crate::coordinators::groups::check_share_groups;
 
@@ -27,8 +28,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two reads of the group's progress, while the partition waits for older partitions.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The number of concurrent writes of dead letters for one partition.
-const DEAD_LETTER_WRITES_MAX: usize = 256;
+/// The pause before the broker repeats dead letters that have failed.
+const LETTER_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The share coordinator's error for a share partition without a state.
 const NO_STATE: ErrorCode = ErrorCode::InvalidRequest;
 
@@ -318,21 +319,32 @@ impl Driver {
     async fn archive(&self) -> Infallible {
         loop {
             self.has_dead_records.notified().await;
-            let dead = self.delivery.inspect(SharePartition::dead_records).unwrap_or_default();
-            stream::iter(dead).for_each_concurrent(DEAD_LETTER_WRITES_MAX, |dead| self.write_dead_letters(dead)).await;
+            while !self.write_dead_letters().await {
+                // The waiting records keep this delivery in memory, so it must notice a reset or a deletion of the group.
+                if !Deliveries::with_sessions(&self.broker, |sessions| sessions.is_used(&self.delivery.key.group_id)) {
+                    self.delivery.verify();
+                }
+                sleep(LETTER_RETRY_DELAY).await;
+            }
         }
     }
 
-    async fn write_dead_letters(&self, dead: DeadRecords) {
-        // The next leader continues. If this broker stays the leader, it tries again.
-        if dead_letters::write(&self.broker, &self.delivery.key, dead).await == Err(ErrorCode::NotLeaderOrFollower) {
-            sleep(RETRY_DELAY).await;
-            return self.has_dead_records.notify_one();
+    /// Archives the records whose letters it has written. Returns whether these were all.
+    async fn write_dead_letters(&self) -> bool {
+        let dead = self.delivery.inspect(SharePartition::dead_records).unwrap_or_default();
+        let mut remaining = dead.clone();
+        let previous = self.delivery.state.lock().letter_error.clone();
+        let writer = Writer { broker: &self.broker, key: &self.delivery.key };
+        let result = if dead.is_empty() { Ok(()) } else { Box::pin(writer.write(&mut remaining, previous)).await };
+        let unwritten_from = remaining.first().map_or(i64::MAX, |records| records.first_offset);
+        let mut state = self.delivery.state.lock();
+        for range in dead.into_iter().filter(|range| range.first_offset < unwritten_from) {
+            let written = DeadRecords { last_offset: range.last_offset.min(unwritten_from - 1), ..range };
+            state.records.iter_mut().for_each(|records| records.archive(&written));
+            self.delivery.work.notify_one();
         }
-        if let Some(records) = &mut self.delivery.state.lock().records {
-            records.archive(&dead);
-        }
-        self.delivery.work.notify_one();
+        state.letter_error = result.err();
+        state.letter_error.is_none()
     }
 }
 

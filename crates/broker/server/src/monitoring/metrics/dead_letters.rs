@@ -25,7 +25,7 @@ pub(super) fn of_groups(broker: &Broker) -> [Family; 4] {
         ),
         counter(
             "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests",
-            "Batches of dead letters that were given up",
+            "Batches of dead letters that have failed, and that the broker repeats",
             |counts| counts.failures,
         ),
         counter("yeoul_dead_letters_dropped", "Records that were archived without their dead letter", |counts| {

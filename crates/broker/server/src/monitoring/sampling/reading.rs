@@ -58,7 +58,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
             is_blank_controller: broker.node.is_blank_controller(),
             is_observing_controller: broker.node.is_observing_controller(),
             leads_on_full_disk: leads_on_full_disk(broker),
-            faults: broker.partitions.faults(),
+            faults: [broker.partitions.faults(), broker.coordinators.deliveries.faults(broker.node.id)].concat(),
             tier_error: tier_error(broker),
         },
     }

@@ -70,7 +70,7 @@ impl Faults {
     }
 }
 
-fn of_log(log: &Log, fault: Fault, broker: i32) -> ReplicaFault {
+pub(crate) fn of_log(log: &Log, fault: Fault, broker: i32) -> ReplicaFault {
     ReplicaFault { fault, broker, topic: Arc::clone(&log.id().topic), partition: log.id().partition, path: None }
 }
 

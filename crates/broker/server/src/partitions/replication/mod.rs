@@ -24,7 +24,7 @@
 //!    After its own flush, the leader raises the high watermark, and answers acks=all.
 //! 4. If a follower falls behind or catches up, the leader proposes a new ISR to the active controller, with AlterPartition.
 
-mod faults;
+pub(crate) mod faults;
 mod fetch_plan;
 mod fetcher;
 mod lanes;

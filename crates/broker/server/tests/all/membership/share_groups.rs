@@ -1,11 +1,12 @@
 //! The share group `g` reads the topic `t`, while its state or the log is replaced. Node 1 coordinates the group.
 
+use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::delete_share_group_state_request::{DeleteStateData, PartitionData};
 use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use protocol::messages::{
-    DeleteGroupsRequest, DeleteShareGroupStateRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-    ShareFetchRequest, ShareGroupHeartbeatRequest, elect_leaders_request,
+    DeleteGroupsRequest, DeleteRecordsRequest, DeleteShareGroupStateRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest, ShareFetchRequest, ShareGroupHeartbeatRequest, elect_leaders_request,
 };
 
 use super::transactions::create;
@@ -13,6 +14,7 @@ use super::*;
 use crate::support::{batch, produce};
 
 const ACCEPT: i8 = 1;
+const REJECT: i8 = 3;
 const TOPIC: i8 = 2;
 const GROUP: i8 = 32;
 const UNCLEAN: i8 = 1;
@@ -49,12 +51,14 @@ struct Member {
     coordinator: Client,
     leader: Client,
     session_epoch: i32,
+    acknowledge_type: i8,
 }
 
 impl Member {
     async fn join(id: &'static str, coordinator: &Machine, leader: &Machine) -> Member {
         let (coordinator, leader) = join(coordinator.client(), leader.client()).await;
-        let mut member = Member { id, topic_id: Uuid::ZERO, coordinator, leader, session_epoch: 0 };
+        let mut member =
+            Member { id, topic_id: Uuid::ZERO, coordinator, leader, session_epoch: 0, acknowledge_type: ACCEPT };
         while member.topic_id == Uuid::ZERO {
             sleep(SECOND / 10).await;
             member.topic_id = member.beat(0).await.unwrap_or(Uuid::ZERO);
@@ -79,7 +83,7 @@ impl Member {
         let accept = |&offset| AcknowledgementBatch {
             first_offset: offset,
             last_offset: offset,
-            acknowledge_types: vec![ACCEPT],
+            acknowledge_types: vec![self.acknowledge_type],
         };
         let partition =
             FetchPartition { acknowledgement_batches: accepted.iter().map(accept).collect(), ..Default::default() };
@@ -209,4 +213,36 @@ fn a_group_with_members_replaces_a_lost_state_and_an_empty_group_does_not() {
             stop_all(servers).await;
         });
     }
+}
+
+#[test]
+fn rejected_records_wait_for_their_dead_letters_through_a_new_leader_and_their_deletion() {
+    simulate(async |network| {
+        let ([first, second, third], mut servers) = start(network, &[3, 2]).await;
+        set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
+        set(&first, (GROUP, "g"), "errors.deadletterqueue.topic.name", "dlq.t").await;
+        write(&third, 3).await;
+        let mut member = Member { acknowledge_type: REJECT, ..Member::join("a", &first, &third).await };
+        assert_eq!(member.drain().await, [0, 1, 2]);
+        stop_all(servers.pop()).await;
+
+        member = Member::join("a", &first, &second).await;
+        assert!(member.drain().await.is_empty());
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 2 }];
+        let topics = vec![DeleteRecordsTopic { name: "t".to_owned(), partitions }];
+        member.leader.ask(&DeleteRecordsRequest { topics, timeout_ms: 5_000 }, 2).await.unwrap();
+        assert!(member.drain().await.is_empty());
+        drop(member);
+
+        create(&first, "dlq.t", &[1]).await;
+        set(&first, (TOPIC, "dlq.t"), "errors.deadletterqueue.group.enable", "true").await;
+        let letters = servers[0].logs().into_iter().find(|log| &*log.id().topic == "dlq.t").unwrap();
+        while letters.high_watermark() < 3 {
+            sleep(SECOND / 10).await;
+        }
+        write(&second, 1).await;
+        assert_eq!(Member::join("a", &first, &second).await.drain().await, [3]);
+        assert_eq!(letters.high_watermark(), 3);
+        stop_all(servers).await;
+    });
 }

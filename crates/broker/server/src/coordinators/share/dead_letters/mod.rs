@@ -1,6 +1,7 @@
 //! Writes the records that a share group gives up to its dead letter topic (KIP-1191).
 //!
 //! Each share partition has at most one batch in flight, so its letters keep their order. A retry can repeat letters.
+//! A record waits until its letter is written, or until its group has no dead letter topic any more.
 
 mod letters;
 mod logs;
@@ -16,13 +17,11 @@ use protocol::ErrorCode;
 use quorum::CommittedImage;
 use share_partition::DeadRecords;
 use thiserror::Error;
-use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use letters::{LetterBatch, Letters};
 use topic::{Destination, LetterPartition, TopicError};
 
-use super::lanes::Lanes;
 use crate::Broker;
 use crate::coordinators::topic_creation::request_topic;
 use crate::meters::LogLimiter;
@@ -33,10 +32,9 @@ const SHARE_VERSION_MIN: i16 = 2;
 /// The pauses between the five attempts for a batch, as in Kafka. A new leader of the destination ends a pause.
 const PAUSES_SECONDS: [u64; 4] = [1, 2, 4, 8];
 
-/// The letters that wait, and the counters.
+/// The counters of all groups.
 #[derive(Default)]
 pub(crate) struct DeadLetters {
-    lanes: Lanes<SharePartitionKey, Waiting, 1>,
     counts: Mutex<BTreeMap<Arc<str>, LetterCounts>>,
     failures: LogLimiter,
 }
@@ -48,17 +46,13 @@ pub(crate) struct LetterCounts {
     /// The records that were archived without a letter.
     pub(crate) dropped: u64,
     pub(crate) attempts: u64,
-    /// The batches that were given up.
+    /// The batches that have failed all their attempts. The broker repeats them later.
     pub(crate) failures: u64,
 }
 
-struct Waiting {
-    records: DeadRecords,
-    reply: oneshot::Sender<Result<(), ErrorCode>>,
-}
-
-#[derive(Debug, Error)]
-enum WriteError {
+/// The reason why records still wait for their letters.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub(super) enum WriteError {
     #[error("this broker no longer leads the source partition")]
     SourceLost,
     #[error(transparent)]
@@ -80,40 +74,37 @@ pub(crate) fn is_enabled(broker: &Broker, group_id: &str) -> bool {
     image.features.level("share.version") >= SHARE_VERSION_MIN && topic::name(image, group_id).is_some()
 }
 
-/// Writes a letter for each record. Returns when all in-sync replicas of the dead letter topic have them.
-///
-/// # Errors
-/// After `NOT_LEADER_OR_FOLLOWER`, the next leader of the source must write the letters. Any other error means that the broker has given
-/// up, and has logged the reason.
-pub(crate) async fn write(
-    broker: &Arc<Broker>,
-    key: &SharePartitionKey,
-    records: DeadRecords,
-) -> Result<(), ErrorCode> {
-    let (reply, result) = oneshot::channel();
-    if broker.coordinators.dead_letters.lanes.push(key.clone(), Waiting { records, reply }) {
-        tokio::spawn(Writer { broker: Arc::clone(broker), key: key.clone() }.run());
-    }
-    result.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower))
-}
-
 /// Writes the letters of a share partition.
-struct Writer {
-    broker: Arc<Broker>,
-    key: SharePartitionKey,
+pub(super) struct Writer<'a> {
+    pub(super) broker: &'a Arc<Broker>,
+    pub(super) key: &'a SharePartitionKey,
 }
 
-impl Writer {
-    async fn run(self) {
-        while let Some(waiting) = self.broker.coordinators.dead_letters.lanes.take(&self.key, std::mem::take) {
-            let mut remaining: Vec<_> = waiting.iter().map(|waiting| waiting.records).collect();
-            let error = self.write_all(&mut remaining).await.err().map(|error| self.give_up(&error, &remaining));
-            let unwritten_from = remaining.first().map_or(i64::MIN, |records| records.first_offset);
-            for Waiting { records, reply } in waiting {
-                // The caller may have ended.
-                let _ = reply.send(error.filter(|_| records.last_offset >= unwritten_from).map_or(Ok(()), Err));
-            }
+impl Writer<'_> {
+    /// Writes a letter for each record, to all in-sync replicas. Afterwards, `remaining` has the records that must wait, in order.
+    /// Logs an error unless it equals the `previous` one.
+    pub(super) async fn write(
+        &self,
+        remaining: &mut Vec<DeadRecords>,
+        previous: Option<WriteError>,
+    ) -> Result<(), WriteError> {
+        let Err(error) = self.write_all(remaining).await else { return Ok(()) };
+        if error == WriteError::Topic(TopicError::Unset) {
+            self.count(|counts| counts.dropped += record_count(remaining));
+            self.log(&error, remaining, "archiving records without dead letters");
+            remaining.clear();
+            return Ok(());
         }
+        self.source()?;
+        self.count(|counts| counts.failures += 1);
+        if previous.as_ref() != Some(&error) {
+            self.log(
+                &error,
+                remaining,
+                "the share group keeps these records until the broker can write their dead letters",
+            );
+        }
+        Err(error)
     }
 
     /// Removes the records from the list as their letters become durable.
@@ -158,13 +149,13 @@ impl Writer {
         let partition = match destination {
             Destination::Partition(partition) => *partition,
             Destination::Missing(name) => {
-                request_topic(&self.broker, topic::creatable(name.clone()));
+                request_topic(self.broker, topic::creatable(name.clone()));
                 return Err(WriteError::Produce(ErrorCode::UnknownTopicOrPartition));
             }
         };
         let Letters { batch, count, remaining } = self.build(partition, records).await?;
         self.count(|counts| counts.attempts += 1);
-        logs::produce(&self.broker, partition, batch).await.map_err(WriteError::Produce)?;
+        logs::produce(self.broker, partition, batch).await.map_err(WriteError::Produce)?;
         self.count(|counts| counts.written += count);
         Ok(remaining)
     }
@@ -177,7 +168,7 @@ impl Writer {
             return Ok(batch.finish());
         }
         loop {
-            let (broker, source) = (Arc::clone(&self.broker), self.source()?);
+            let (broker, source) = (Arc::clone(self.broker), self.source()?);
             let copy = move || (logs::copy_records(broker.reader(), &source, &mut batch), batch);
             let missing;
             (missing, batch) = quorum::spawn_blocking(copy).await.map_err(|_| WriteError::SourceLost)?;
@@ -197,27 +188,21 @@ impl Writer {
         partition.filter(|_| !self.broker.node.stopping.get()).ok_or(WriteError::SourceLost)
     }
 
-    /// Logs and counts a failure. Returns the error for the callers.
-    fn give_up(&self, error: &WriteError, remaining: &[DeadRecords]) -> ErrorCode {
-        let code = match error {
-            WriteError::SourceLost => return ErrorCode::NotLeaderOrFollower,
-            WriteError::Topic(_) => ErrorCode::InvalidConfig,
-            WriteError::Produce(ErrorCode::NotLeaderOrFollower) => ErrorCode::LeaderNotAvailable,
-            WriteError::Produce(code) => *code,
-        };
-        let records: u64 = remaining.iter().map(|records| records.last_offset.abs_diff(records.first_offset) + 1).sum();
-        self.count(|counts| (counts.failures, counts.dropped) = (counts.failures + 1, counts.dropped + records));
+    fn log(&self, error: &WriteError, remaining: &[DeadRecords], outcome: &str) {
         if let Some(suppressed) =
             self.broker.coordinators.dead_letters.failures.admit(self.broker.node.host.clock.monotonic())
         {
             let partition = self.source().ok().map(|led| led.log.id().to_string());
             let (group, first_offset) = (&*self.key.group_id, remaining.first().map(|records| records.first_offset));
-            tracing::error!(group, partition, first_offset, records, suppressed, %error, "archiving records without dead letters");
+            tracing::error!(group, partition, first_offset, records = record_count(remaining), suppressed, %error, "{outcome}");
         }
-        code
     }
 
     fn count(&self, change: impl FnOnce(&mut LetterCounts)) {
         change(self.broker.coordinators.dead_letters.counts.lock().entry(Arc::clone(&self.key.group_id)).or_default());
     }
+}
+
+fn record_count(ranges: &[DeadRecords]) -> u64 {
+    ranges.iter().map(|records| records.last_offset.abs_diff(records.first_offset) + 1).sum()
 }

@@ -31,7 +31,7 @@ pub(super) struct LetterPartition {
 
 /// The reason why the settings permit no letters. A group's administrator needs no permission for the topic, so the topic must consent.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub(super) enum TopicError {
+pub(crate) enum TopicError {
     #[error("the group no longer has errors.deadletterqueue.topic.name")]
     Unset,
     #[error("the name of the topic {0} starts with __; change errors.deadletterqueue.topic.name of the group")]
