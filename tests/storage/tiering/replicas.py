@@ -75,6 +75,20 @@ def diverged_follower(cluster):
     topic.configure({"local.retention.ms": 1})
     topic.add().wait_until_only_in_tier().keep_local().add(5)
     lead(topic, 1).add().check_records()
+    check(any(cluster[1].data.glob("diverged-0*/*.saved")), "the committed records are not saved")
+
+
+def uncommitted_records(cluster):
+    """a former leader saves nothing when the tier replaces its uncommitted records"""
+    topic = History(cluster, "uncommitted", [1, 2], {"min.insync.replicas": 2}).add().wait_until_only_in_tier()
+    cluster[2].stop()
+    topic.send(cluster.producer(**{"acks": 1, "enable.idempotence": False}), 300)
+    cluster[1].stop()
+    cluster.start(2)
+    topic.configure({"min.insync.replicas": 1})
+    topic.add().wait_until_only_in_tier()
+    lead(topic, 1).add().check_records()
+    same(list(cluster[1].data.glob("uncommitted-0*/*.saved")), [])
 
 
 def unclean_leader(cluster):
@@ -122,4 +136,4 @@ def witness(cluster):
     lead(topic.add().check_records(), 1).check_records()
 
 
-LONG_SCENARIOS = [node_is_down, replaced_disk, leader_changes, diverged_follower, unclean_leader, counted_once]
+LONG_SCENARIOS = [node_is_down, replaced_disk, leader_changes, diverged_follower, uncommitted_records, unclean_leader, counted_once]

@@ -15,6 +15,7 @@ use protocol::messages::{
 };
 use thiserror::Error;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::wire::{Api, Reply, Sender};
 use crate::{Address, QuorumNetwork, QuorumSettings};
@@ -23,6 +24,8 @@ use crate::{Address, QuorumNetwork, QuorumSettings};
 const PEERS_MAX: usize = 64;
 /// A connection ends after so many responses with an error. An outdated DNS answer can have led it to another node.
 const ERRORS_PER_CONNECTION_MAX: u32 = 5;
+/// A controller that is unreachable for a shorter time may only restart.
+const RESTART_DURATION_MAX: Duration = Duration::from_secs(15);
 
 /// The reason why a request has no usable response.
 #[derive(Debug, Error)]
@@ -38,8 +41,10 @@ enum Failure {
 struct Peer {
     /// A connection without a request in flight.
     idle: Option<Connection>,
-    /// The failure that this node has logged. A request is repeated every few milliseconds, but its warning is not.
-    warning: Option<String>,
+    /// The failure that this node has logged, and whether it was brief. A request is repeated every few milliseconds, but its line is not.
+    warning: Option<(String, bool)>,
+    /// The times of the first and the last failure in a row.
+    failures: Option<(Instant, Instant)>,
     /// The responses with an error since [`ERRORS_PER_CONNECTION_MAX`] last ended a connection.
     refusals: u32,
 }
@@ -102,7 +107,7 @@ impl Peer {
         let (reply, connection) = exchanged.inspect_err(|error| self.warn(address, error)).ok()?;
         let refusals = self.refusals + u32::from(reply.response.error != ErrorCode::None);
         *self = if refusals < ERRORS_PER_CONNECTION_MAX {
-            Peer { idle: Some(connection), warning: None, refusals }
+            Peer { idle: Some(connection), refusals, ..Peer::default() }
         } else {
             Peer::default()
         };
@@ -112,7 +117,17 @@ impl Peer {
     fn warn(&mut self, address: &Address, error: &Failure) {
         // The client logs the failures of TLS and SASL itself.
         let is_logged = matches!(error, Failure::Connection(ClientError::Security(_)));
-        if !is_logged && self.warning.replace(error.to_string()) != self.warning {
+        // A follower sends nothing to a former leader, so an old failure says nothing about the time since.
+        let recent = self.failures.filter(|(_, last)| last.elapsed() < RESTART_DURATION_MAX);
+        let first = recent.map_or_else(Instant::now, |(first, _)| first);
+        self.failures = Some((first, Instant::now()));
+        let is_brief = matches!(error, Failure::Connection(_)) && first.elapsed() < RESTART_DURATION_MAX;
+        if is_logged || self.warning.replace((error.to_string(), is_brief)) == self.warning {
+            return;
+        }
+        if is_brief {
+            tracing::info!(%address, %error, "a controller does not answer; retrying");
+        } else {
             tracing::warn!(%address, %error, "a request to a controller failed");
         }
     }

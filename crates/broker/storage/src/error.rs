@@ -131,7 +131,18 @@ fn shell_quoted(path: &Path) -> String {
     if text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
+const TRUNCATING: &str = "the log is being truncated";
+
 impl StorageError {
+    /// Returns the refusal of a log during its truncation.
+    pub(crate) fn truncating() -> StorageError {
+        StorageError::Failing(TRUNCATING.into())
+    }
+
+    pub(crate) fn is_truncating(&self) -> bool {
+        matches!(self, StorageError::Failing(reason) if &**reason == TRUNCATING)
+    }
+
     /// Wraps an I/O error with its path.
     pub(crate) fn io(path: &Path, source: io::Error) -> StorageError {
         StorageError::Io { path: path.to_owned(), source: Arc::new(source) }

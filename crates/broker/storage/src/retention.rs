@@ -44,6 +44,9 @@ pub(crate) struct LogBounds {
     pub(crate) size: u64,
 }
 
+/// Records arrive while retention runs, and clocks differ a little. Only a timestamp that is further ahead counts as one in the future.
+const FUTURE_TOLERANCE_MS: i64 = 60_000;
+
 /// Numbers of segments to delete, from the oldest on, by reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Expired {
@@ -86,7 +89,7 @@ pub(crate) fn expired<E>(
     if let Some(retention_ms) = rules.ms {
         let old = |number| {
             let largest = largest_timestamp(number)?;
-            is_next_in_future = largest > now_ms;
+            is_next_in_future = largest.saturating_sub(now_ms) > FUTURE_TOLERANCE_MS;
             Ok(now_ms.saturating_sub(largest) > retention_ms)
         };
         by_age = count_while(segments, below_start + by_size, bounds, old)?;
@@ -205,8 +208,9 @@ mod tests {
     fn a_timestamp_in_the_future_is_reported_only_for_the_segment_that_it_keeps() {
         let rules = RetentionRules { ms: Some(100), ..DELETE };
         let is_next_in_future = |timestamps| count(rules, bounds(), 1_000, timestamps).is_next_in_future;
-        assert!(is_next_in_future([10, 1_001, 20, 30]));
-        assert!(!is_next_in_future([10, 1_000, 5_000, 30]));
+        assert!(is_next_in_future([10, 61_001, 20, 30]));
+        assert!(!is_next_in_future([10, 1_001, 20, 30]), "the record has arrived after retention read the clock");
+        assert!(!is_next_in_future([10, 1_000, 500_000, 30]));
         assert!(!is_next_in_future([10; 4]));
     }
 

@@ -58,6 +58,19 @@ pub fn first_difference(tier: &[TierEpoch], log: &[TierEpoch], offsets: Range<i6
     changes.filter(|offset| offsets.contains(offset)).filter(differs).min()
 }
 
+/// Returns the first `committed` offset that a log loses because it contradicts the tier. `None` after an ordinary failover, which
+/// replaces only uncommitted records. If the epochs show no difference, each record that has not expired can differ.
+pub fn first_replaced(
+    pointer: &TierPointer,
+    tier: &[TierEpoch],
+    log: &[TierEpoch],
+    committed: Range<i64>,
+) -> Option<i64> {
+    let unexpired = committed.start.max(pointer.start);
+    let first = first_difference(tier, log, committed.start..pointer.end).unwrap_or(unexpired);
+    committed.contains(&first).then_some(first)
+}
+
 /// Whether a leader must end a transaction that is open in its log, with these offsets of its first and its last record.
 ///
 /// An upload waits only for the transactions that its leader knows, and a new replica knows no record below the start. So a transaction

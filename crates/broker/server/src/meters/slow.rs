@@ -15,6 +15,8 @@ pub(crate) enum Phase {
     Local,
     /// Waiting for the disk.
     Disk,
+    /// Waiting for a commit or for another broker. Such a request does not time the disk separately.
+    DiskOrNodes,
     /// Waiting for the in-sync followers.
     Followers,
     /// Waiting for the active controller on another node.
@@ -36,6 +38,7 @@ impl Phase {
             Phase::RequestQueue => "waiting for earlier requests of the connection",
             Phase::Local => "being processed",
             Phase::Disk => "waiting for the disk",
+            Phase::DiskOrNodes => "waiting for other nodes or for the disk",
             Phase::Followers => "waiting for the followers",
             Phase::Controller => "waiting for the active controller, which needs a majority of the controllers",
             Phase::Coordinators => "waiting for the group coordinator or the share coordinators",
@@ -81,7 +84,7 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     let durations = [
         (timing.request_queue(), Phase::RequestQueue),
         (timing.local(), Phase::Local),
-        (disk, Phase::Disk),
+        (disk, if times_disk(key) { Phase::Disk } else { Phase::DiskOrNodes }),
         (finish.notes.followers, Phase::Followers),
         (controller, Phase::Controller),
         (coordinators, Phase::Coordinators),
@@ -90,6 +93,10 @@ pub(crate) fn slowness(key: ApiKey, finish: &Finish) -> Slowness {
     ];
     let mostly = durations.into_iter().max_by_key(|(spent, _)| *spent).map_or(Phase::Local, |(_, phase)| phase);
     Slowness { took: timing.total().saturating_sub(awaited), disk, awaited, mostly }
+}
+
+fn times_disk(key: ApiKey) -> bool {
+    matches!(key, ApiKey::PRODUCE | ApiKey::FETCH | ApiKey::LIST_OFFSETS)
 }
 
 fn waits_for_members(key: ApiKey) -> bool {
@@ -146,6 +153,7 @@ mod tests {
         replicated.notes = Notes { is_forwarded: true, ..Notes::default() };
         assert_eq!(slowness(ApiKey::CREATE_TOPICS, &replicated).mostly, Phase::Controller);
         assert_eq!(analyze(ApiKey::ALTER_SHARE_GROUP_OFFSETS, [0, 0, 3000, 0, 0], 0), (3000, Phase::Coordinators));
+        assert_eq!(analyze(ApiKey::OFFSET_COMMIT, [0, 0, 3000, 0, 0], 0), (3000, Phase::DiskOrNodes));
     }
 
     #[test]
@@ -167,7 +175,7 @@ mod tests {
         {
             let mut phases = [1; 5];
             phases[phase] = 9;
-            assert_eq!(analyze(ApiKey::METADATA, phases, 0), (13, expected));
+            assert_eq!(analyze(ApiKey::PRODUCE, phases, 0), (13, expected));
         }
     }
 }

@@ -349,7 +349,7 @@ impl Log {
 
     fn check_not_truncating(&self) -> Result<(), StorageError> {
         if self.is_truncating() {
-            return Err(StorageError::Failing("the log is being truncated".into()));
+            return Err(StorageError::truncating());
         }
         Ok(())
     }

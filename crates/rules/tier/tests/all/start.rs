@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPointer};
 use tier::start::Standing::{self, Behind, Continues, Contradicts};
-use tier::start::{first_difference, needs_marker, was_aborted};
+use tier::start::{first_difference, first_replaced, needs_marker, was_aborted};
 
 fn epoch((epoch, start_offset): (i32, i64)) -> TierEpoch {
     TierEpoch { epoch, start_offset }
@@ -66,4 +66,15 @@ fn a_transaction_that_the_uploader_may_not_have_known_stays_open() {
     let needs = |(first_offset, last_offset)| needs_marker(&pointer, first_offset, last_offset);
     assert_eq!([(5, 12), (9, 9), (4, 9), (2, 4)].map(needs), [true; 4]);
     assert_eq!([(4, 10), (10, 12), (-1, 7)].map(needs), [false; 3]);
+}
+
+#[test]
+fn a_log_that_contradicts_the_tier_loses_only_its_committed_records() {
+    let pointer = TierPointer { end: 10, last_epoch: 3, ..TierPointer::default() };
+    let (tier, log) = ([(1, 0), (3, 6)].map(epoch), [epoch((1, 0))]);
+    let replaced = |committed| first_replaced(&pointer, &tier, &log, committed);
+    assert_eq!([0..4, 0..6, 0..7, 12..12, 12..15].map(replaced), [None, None, Some(6), None, Some(12)]);
+
+    let expired = TierPointer { start: 10, ..pointer };
+    assert_eq!([0..6, 0..11].map(|committed| first_replaced(&expired, &[], &log, committed)), [None, Some(10)]);
 }

@@ -113,7 +113,10 @@ async fn leave_lost_changes(node: &Node, image: &Image, folder: &Folder) -> Resu
         last_batch_ms: unseal(store.get(&folder.key(newest)).await?).map_or(-1, |it: TierMetadata| it.last_batch_ms),
     });
     let request = CommitTierRequest { newest_backup, ..Default::default() };
-    if node.commit_tier(request).await.is_err() || node.catch_up().await.is_err() {
+    let is_decided = || async { node.commit_tier(request.clone()).await.is_ok() && node.catch_up().await.is_ok() };
+    // A broker often becomes the caretaker while the active controller stops, so the first answer can be lost.
+    let is_answered = is_decided().await;
+    if !is_answered && !is_decided().await {
         return Err(StoreError::Failed("the backup waits for the controller. Check `yeoul status`".into()));
     }
     if node.published().image.tiers.id() != image.tiers.id() {

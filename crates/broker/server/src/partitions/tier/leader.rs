@@ -10,6 +10,7 @@ use std::time::Duration;
 use ::tier::Folder;
 use ::tier::schedule::pause_ms;
 use config::TopicConfig;
+use config::keys::broker::CONTROLLER_QUORUM_FETCH_TIMEOUT_MS;
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::ErrorCode;
@@ -182,14 +183,31 @@ impl Leader {
         }
     }
 
+    /// Fails if the term has ended. The commit changes nothing.
+    pub(super) async fn confirm_term(&self) -> Result<(), TierError> {
+        // A controller needs no majority for that answer. If the others have replaced it, it resigns within this time.
+        if self.node.is_active_controller() && !self.node.quorum.is_only_voter() {
+            let fetch_timeout_ms = self.node.config().get(CONTROLLER_QUORUM_FETCH_TIMEOUT_MS);
+            sleep(2 * Duration::from_millis(fetch_timeout_ms.unsigned_abs().into())).await;
+        }
+        self.commit("", &TierPointer::default()).await
+    }
+
+    /// Returns the cause of an error. A former leader must not blame the store for the changes of its successor.
+    pub(super) async fn cause_of(&self, error: TierError) -> TierError {
+        if error.is_mismatch() { Box::pin(self.confirm_term()).await.err().unwrap_or(error) } else { error }
+    }
+
     /// Returns whether it has reported the error.
     pub(super) fn count_failure(&self, failures: &mut u32, error: &TierError) -> bool {
         *failures = failures.saturating_add(1);
-        let is_brief = matches!(error, TierError::Commit(_) | TierError::Busy(_)) && *failures < QUIET_FAILURES;
-        if !is_brief {
+        let is_brief = error.is_brief() && *failures < QUIET_FAILURES;
+        // The task outlives its term for a moment, while the log already follows or is deleted.
+        let is_fault = !is_brief && self.term.is_current(&self.node.quorum.image().image);
+        if is_fault {
             self.tier.report(&self.node, &self.folder, error);
         }
-        !is_brief
+        is_fault
     }
 
     pub(super) fn pause(&self, failures: u32) -> Duration {

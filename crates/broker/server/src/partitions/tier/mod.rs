@@ -116,3 +116,15 @@ pub(crate) enum TierError {
     #[error("{0}")]
     LocalLog(String),
 }
+
+impl TierError {
+    /// Whether the error usually ends by itself.
+    fn is_brief(&self) -> bool {
+        matches!(self, TierError::Commit(_) | TierError::Busy(_))
+    }
+
+    /// Whether old metadata can explain the error, because each commit deletes the previous manifest.
+    fn is_mismatch(&self) -> bool {
+        matches!(self, TierError::OtherStore(_) | TierError::Store(StoreError::NotFound(_)))
+    }
+}

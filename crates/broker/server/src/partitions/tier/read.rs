@@ -19,10 +19,10 @@ use protocol::messages::{TierAbort, TierPointer};
 use protocol::records::Batches;
 use quorum::watch;
 use storage::{AbortedTransaction, Log, LogSlice, ReadLimit, ReadRequest, SliceData};
-use store::StoreError;
 use tokio::time::sleep;
 
 use super::downloads::{Chunk, ChunkSource};
+use super::status::catches_up;
 use super::{Tier, TierError};
 use crate::node::Node;
 use crate::partitions::{Partition, PartitionRead};
@@ -183,15 +183,19 @@ impl TierReader<'_> {
         let manifest = || partition.tier().map(|tier| tier.pointer.manifest.clone());
         loop {
             let before = manifest();
-            match work().await {
+            let error = match work().await {
                 Ok(done) => return Ok(done),
-                Err(TierError::Store(StoreError::NotFound(_))) if manifest() != before => {}
                 Err(TierError::Stopping) => return Err(ErrorCode::NotLeaderOrFollower),
-                Err(error) => {
-                    partition.tier().iter().for_each(|tier| self.tier.report(self.node, &tier.folder, &error));
-                    return Err(ErrorCode::KafkaStorageError);
-                }
+                Err(error) => error,
+            };
+            let is_confirmed = !error.is_mismatch() || (manifest() == before && catches_up(self.node).await);
+            if error.is_mismatch() && manifest() != before {
+                continue;
             }
+            if is_confirmed && let Some(tier) = partition.tier() {
+                self.tier.report(self.node, &tier.folder, &error);
+            }
+            return Err(ErrorCode::KafkaStorageError);
         }
     }
 

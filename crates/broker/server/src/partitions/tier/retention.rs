@@ -42,7 +42,7 @@ impl Leader {
         loop {
             match Box::pin(self.examine(&mut oldest)).await {
                 Ok(()) => failures = 0,
-                Err(error) => _ = self.count_failure(&mut failures, &error),
+                Err(error) => _ = self.count_failure(&mut failures, &self.cause_of(error).await),
             }
             sleep(self.pause(failures).min(self.pause(0))).await;
         }

@@ -7,6 +7,7 @@ use ::tier::erasure::{affected_chunks, affected_objects, without};
 use ::tier::pieces::PieceName;
 use ::tier::{FormatError, ObjectBuilder, ObjectName, seal, seal_twice, unseal, verify_chunk};
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use protocol::messages::{TierChunk, TierIndex, TierObject, TierPiece};
 use protocol::records::ErasedRecords;
 use storage::ExportError;
@@ -39,7 +40,9 @@ impl Copier<'_> {
         let Leader { node, tier, folder, term, progress, .. } = self.leader;
         let (requests, begin_ms) = (progress.lock().erasures.due.clone(), node.host.clock.uptime_ms());
         let outcome = self.rewrite_folder(&Arc::new(records_of(term.id, requests.iter()))).await;
-        let obstacle = outcome.inspect_err(|error| tier.report(node, folder, error)).err().map(|it| it.to_string());
+        let error = OptionFuture::from(outcome.err().map(|error| self.leader.cause_of(error))).await;
+        error.iter().filter(|error| !error.is_brief()).for_each(|error| tier.report(node, folder, error));
+        let obstacle = error.map(|error| error.to_string());
         let (work, now_ms) = (&mut progress.lock().erasures, node.host.clock.uptime_ms());
         if obstacle.is_none() {
             work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();

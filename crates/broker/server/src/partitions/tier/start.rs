@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::tier::Folder;
-use ::tier::start::{Standing, first_difference, needs_marker};
+use ::tier::start::{Standing, first_difference, first_replaced, needs_marker};
 use protocol::messages::{TierEpoch, TierPointer};
 use protocol::records::end_txn_marker;
 use storage::{AppendError, AppendInfo, Log, LogDir, Origin, ProducerEntry, Restart, StorageError};
@@ -174,11 +174,12 @@ impl TieredLog<'_> {
     ) -> Result<(), StorageError> {
         let (log, start) = (self.log, self.log.log_start_offset());
         let own = tier_epochs(&log.epochs());
+        let committed = start..log.high_watermark();
         let offset = match standing {
             // A node that starts from an old directory repeats the lost leader epochs, so equal ones prove nothing.
             _ if self.known.has_committed_records(self.node_id) => Some(start),
-            Standing::Contradicts => first_difference(epochs, &own, start..pointer.end).or(Some(start)),
-            _ => first_difference(epochs, &own, start..log.high_watermark()),
+            Standing::Contradicts => first_replaced(pointer, epochs, &own, committed),
+            _ => first_difference(epochs, &own, committed),
         };
         offset.map_or(Ok(()), |offset| save_replaced(&self.directory.dir, log, offset))
     }

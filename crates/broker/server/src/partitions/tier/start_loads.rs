@@ -14,6 +14,7 @@ use storage::ProducerEntry;
 use storage::files::producer_snapshot;
 use tokio::sync::oneshot;
 
+use super::status::catches_up;
 use super::{Tier, TierError};
 use crate::node::Node;
 use crate::node::inbox::Inbox;
@@ -127,11 +128,16 @@ impl Loader {
         None
     }
 
-    /// A missing manifest is no fault if the leader has replaced it. The new pointer arrives during the pause.
+    /// A missing manifest is no fault if the leader has replaced it. In a wrong store, the newest one is missing too.
     async fn pause_after(&self, error: &TierError, tiered: &Tiered, newest: impl Fn() -> Option<Tiered>) {
         tokio::time::sleep(RETRY).await;
-        let Some(newest) = newest().filter(Tiered::has_records) else { return };
-        if newest == *tiered || self.find_manifest(&newest).await.is_err() {
+        let Some(probed) = newest().filter(Tiered::has_records) else { return };
+        let is_fault = match self.find_manifest(&probed).await {
+            Ok(()) => probed == *tiered,
+            Err(store::StoreError::NotFound(_)) => catches_up(&self.node).await && newest() == Some(probed),
+            Err(_) => true,
+        };
+        if is_fault {
             self.tier.report(&self.node, &tiered.folder, error);
         }
     }

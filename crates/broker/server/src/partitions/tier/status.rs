@@ -1,6 +1,7 @@
 //! The segments that wait for their upload, and the errors of all tier operations: for the log, the console and the metrics.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ::tier::Folder;
 use ::tier::retention::Extent;
@@ -14,6 +15,12 @@ use crate::node::Node;
 const LOG_PAUSE_MS: i64 = 10_000;
 /// A lasting failure repeats within this time.
 const RECENT_MS: i64 = 120_000;
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns whether the broker has applied all earlier commits. Only then is a missing file a fault of the store.
+pub(super) async fn catches_up(node: &Node) -> bool {
+    matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, Box::pin(node.catch_up())).await, Ok(Ok(())))
+}
 
 /// The uploads of a partition that this broker leads.
 pub(crate) struct TierStatus {
@@ -64,8 +71,11 @@ impl Tier {
         }))
     }
 
-    /// Logs an error, unless another one was logged a moment ago.
+    /// Logs an error, unless another one was logged a moment ago. A broker that stops interrupts its own operations.
     pub(crate) fn report(&self, node: &Node, folder: &Folder, error: &TierError) {
+        if node.stopping.get() {
+            return;
+        }
         let (now_ms, mut last) = (node.host.clock.uptime_ms(), self.last_error.lock());
         if last.as_ref().is_none_or(|(_, logged_ms)| now_ms - logged_ms >= LOG_PAUSE_MS) {
             tracing::error!(folder = folder.as_str(), "tiered storage has failed: {error}");

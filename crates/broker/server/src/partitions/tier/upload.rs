@@ -59,6 +59,7 @@ impl Copier<'_> {
                     if !matches!(error, TierError::Busy(_) | TierError::LocalLog(_)) {
                         self.schedule.note_failure();
                     }
+                    let error = leader.cause_of(error).await;
                     if leader.count_failure(&mut failures, &error) {
                         leader.progress.lock().error = Some(error.to_string());
                     }
@@ -181,8 +182,8 @@ impl Copier<'_> {
         let from = old_end.max(led.log.log_start_offset());
         let overlaps = from < end && end <= led.log.log_end_offset();
         if overlaps {
-            // A former leader also finds newer manifests. This commit changes nothing, but fences it.
-            self.leader.commit("", &TierPointer::default()).await?;
+            // A former leader also finds newer manifests.
+            self.leader.confirm_term().await?;
             on_disk(move || Ok(save_replaced(&led.log_dir, &led.log, from)?)).await?;
         }
         Ok(overlaps)

@@ -22,6 +22,7 @@ mod layout;
 mod node;
 mod outcomes;
 mod pipelines;
+mod quiet;
 mod reassignments;
 mod regressions;
 mod schemas;
