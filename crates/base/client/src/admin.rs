@@ -134,7 +134,7 @@ impl Cluster {
     /// The error of the first topic that fails, such as UNKNOWN_TOPIC_OR_PARTITION. The other topics may be deleted. It sends the request
     /// once.
     pub async fn delete_topics(&mut self, names: &[String]) -> Result<(), ClientError> {
-        let connection = self.any_connection().await?;
+        let connection = self.current_connection().await?;
         let by_state = connection.version::<DeleteTopicsRequest>(i16::MAX)? >= 6;
         let state = |name: &String| DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() };
         let request = DeleteTopicsRequest {

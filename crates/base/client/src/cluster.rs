@@ -1,9 +1,11 @@
 //! Cluster metadata (brokers, leaders, coordinators) and the connections to the brokers.
 
-mod watch;
+mod current;
+mod known;
+pub(crate) mod watch;
 
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use config::HostPort;
@@ -18,11 +20,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::backoff::{Backoff, Unreachable, dice};
 use crate::bootstrap;
-use crate::connection::Connection;
+use crate::connection::{Connection, locked};
 use crate::error::{ClientError, check};
 use crate::security::Security;
 use crate::warnings::Warnings;
-pub(crate) use watch::BrokerWatch;
+pub use current::OUTDATED_BROKER;
+use current::metadata_request;
+use known::{Known, address_of};
 
 /// The settings of a client.
 #[derive(Clone, Debug)]
@@ -96,6 +100,8 @@ pub struct Cluster {
     addresses: HashMap<i32, String>,
     connections: HashMap<String, Connection>,
     leaders: HashMap<String, Leaders>,
+    /// Shared with the copies of this client.
+    known: Arc<Mutex<Known>>,
     /// The coordinators that handled the last request for each key.
     coordinators: HashMap<(CoordinatorType, String), Coordinator>,
     unreachable: Unreachable,
@@ -172,6 +178,7 @@ impl Cluster {
             bootstrap,
             addresses: HashMap::new(),
             connections: HashMap::new(),
+            known: Arc::default(),
             leaders: HashMap::new(),
             coordinators: HashMap::new(),
             unreachable: Unreachable::default(),
@@ -185,15 +192,18 @@ impl Cluster {
     /// At once for those of [`Cluster::of`], and for errors that are not [retriable](ClientError::is_retriable), such as a rejected login.
     /// Otherwise the last error of [`any_connection`](Cluster::any_connection), when the time is over.
     pub async fn connect(bootstrap: &str, options: ClientOptions) -> Result<Cluster, ClientError> {
-        let mut cluster = Cluster::of(bootstrap, options).await?;
+        Cluster::of(bootstrap, options).await?.connected().await
+    }
+
+    async fn connected(mut self) -> Result<Cluster, ClientError> {
         let begin = Instant::now();
-        let deadline = begin + cluster.options.connect_for;
+        let deadline = begin + self.options.connect_for;
         loop {
-            match cluster.try_any().await {
-                Ok(_) => return Ok(cluster),
-                Err(error) if error.is_retriable() && cluster.pause(deadline).await => {
+            match self.try_any().await {
+                Ok(_) => return Ok(self),
+                Err(error) if error.is_retriable() && self.pause(deadline).await => {
                     if begin.elapsed() > CONNECT_QUIETLY_FOR {
-                        cluster.warn(&error);
+                        self.warn(&error);
                     }
                 }
                 Err(error) => return Err(error),
@@ -207,7 +217,12 @@ impl Cluster {
     /// Those of [`Cluster::connect`], but it retries for [`ClientOptions::retry_for`].
     pub async fn duplicate(&self) -> Result<Cluster, ClientError> {
         let options = ClientOptions { connect_for: self.options.retry_for, ..self.options.clone() };
-        Cluster::connect(&self.bootstrap.join(","), options).await
+        self.with_options(options).connected().await
+    }
+
+    /// Returns another client of the same cluster. It connects when it sends its first request.
+    pub fn with_options(&self, options: ClientOptions) -> Cluster {
+        Cluster { options, connections: HashMap::new(), ..self.share_connections() }
     }
 
     /// Returns another client of the same cluster that shares the open connections.
@@ -217,6 +232,7 @@ impl Cluster {
             bootstrap: self.bootstrap.clone(),
             addresses: self.addresses.clone(),
             connections: self.connections.clone(),
+            known: self.known.clone(),
             leaders: HashMap::new(),
             coordinators: HashMap::new(),
             unreachable: Unreachable::default(),
@@ -246,18 +262,26 @@ impl Cluster {
     }
 
     async fn try_any(&mut self) -> Result<Connection, ClientError> {
-        let now = Instant::now();
-        let open = self.connections.values().find(|connection| connection.is_usable(now));
-        if let Some(open) = open {
-            return Ok(open.clone());
+        let preferred = locked(&self.known).preferred.clone();
+        if let Some(open) = preferred.as_ref().and_then(|address| self.usable(address)) {
+            return Ok(open);
         }
-        let mut known: Vec<String> = self.addresses.values().chain(&self.bootstrap).cloned().collect();
-        known.sort_unstable();
-        known.dedup();
-        match &known[..] {
-            [only] => self.open(only).await,
-            several => self.open_first(several).await,
-        }
+        let mut addresses = Vec::from_iter(self.all_addresses());
+        addresses.sort_by_key(|address| (Some(address) != preferred.as_ref(), self.usable(address).is_none()));
+        let connection = match &addresses[..] {
+            [only] => self.open(only).await?,
+            several => self.open_first(several).await?,
+        };
+        locked(&self.known).preferred = Some(connection.origin().0.to_owned());
+        Ok(connection)
+    }
+
+    fn all_addresses(&self) -> BTreeSet<String> {
+        self.addresses.values().chain(&self.bootstrap).chain(locked(&self.known).brokers.values()).cloned().collect()
+    }
+
+    fn usable(&self, address: &str) -> Option<Connection> {
+        self.connections.get(address).filter(|connection| connection.is_usable(Instant::now())).cloned()
     }
 
     /// Returns the first connection that succeeds. The attempts overlap, so that a silent broker does not hide the other brokers.
@@ -266,11 +290,15 @@ impl Cluster {
     async fn open_first(&mut self, addresses: &[String]) -> Result<Connection, ClientError> {
         let due = addresses.iter().filter(|address| self.unreachable.check(address, Instant::now()).is_ok());
         let mut untried: VecDeque<String> = due.cloned().collect();
-        let (mut attempts, mut failure) = (JoinSet::new(), ClientError::NoBroker(addresses.join(",")));
+        let mut failure = ClientError::NoBroker(Vec::from_iter(self.all_addresses()).join(","));
+        let mut attempts = JoinSet::new();
         loop {
             if let Some(address) = untried.pop_front() {
-                let options = self.options.clone();
-                attempts.spawn(async move { (Connection::open(&address, options).await, address) });
+                if let Some(open) = self.usable(&address) {
+                    return Ok(open);
+                }
+                let opening = self.watch(&address, Duration::ZERO).open();
+                attempts.spawn(async move { (opening.await, address) });
             }
             let Ok(ended) = timeout(NEXT_ADDRESS_AFTER, attempts.join_next()).await else { continue };
             let Some(Ok((tried, address))) = ended else { return Err(failure) };
@@ -299,20 +327,19 @@ impl Cluster {
     }
 
     async fn open(&mut self, address: &str) -> Result<Connection, ClientError> {
-        let now = Instant::now();
-        if let Some(connection) = self.connections.get(address).filter(|connection| connection.is_usable(now)) {
-            return Ok(connection.clone());
+        if let Some(connection) = self.usable(address) {
+            return Ok(connection);
         }
         self.connections.remove(address);
-        let connection = self.open_new(address).await?;
+        let connection = self.open_new(address, Duration::ZERO).await?;
         self.connections.insert(address.to_owned(), connection.clone());
         Ok(connection)
     }
 
     /// Connects to an address, unless the pause after its last failure has not passed yet.
-    async fn open_new(&mut self, address: &str) -> Result<Connection, ClientError> {
+    async fn open_new(&mut self, address: &str, wait_max: Duration) -> Result<Connection, ClientError> {
         self.unreachable.check(address, Instant::now())?;
-        let tried = Connection::open(address, self.options.clone()).await;
+        let tried = self.watch(address, wait_max).open().await;
         let backoff = self.options.reconnect_backoff;
         self.unreachable.note(address, &tried, Instant::now(), backoff, dice());
         tried
@@ -342,10 +369,10 @@ impl Cluster {
         }
     }
 
-    /// Opens a separate connection to a leader, so that long requests on it do not delay others.
-    pub(crate) async fn connect_separately(&mut self, id: i32) -> Result<Connection, ClientError> {
+    /// Opens a separate connection to a leader, so that long requests on it do not delay others. The broker may hold them for `wait_max`.
+    pub(crate) async fn connect_separately(&mut self, id: i32, wait_max: Duration) -> Result<Connection, ClientError> {
         match self.addresses.get(&id).cloned() {
-            Some(address) => self.open_new(&address).await,
+            Some(address) => self.open_new(&address, wait_max).await,
             None => Err(ClientError::refused(ErrorCode::LeaderNotAvailable)),
         }
     }
@@ -371,7 +398,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<R::Response, ClientError> {
         loop {
-            let answer = match self.any_connection().await {
+            let answer = match self.current_connection().await {
                 Ok(connection) => connection.call_within(request, R::MAX_VERSION, self.limit(deadline)).await,
                 Err(error) => Err(error),
             };
@@ -402,8 +429,11 @@ impl Cluster {
 
     /// Requests the metadata of these topics, or of all topics. The response includes topics with errors.
     ///
+    /// If the broker contradicts earlier responses, or has lost contact with its cluster, the client asks the other brokers.
+    ///
     /// # Errors
-    /// Those of [`call_any`](Cluster::call_any), or the error code of the whole response. The cached metadata stays as it was.
+    /// Those of [`call_any`](Cluster::call_any), or the error code of the whole response. NOT_CONTROLLER if all answers are outdated.
+    /// The cached metadata stays as it was.
     pub async fn metadata(
         &mut self,
         topics: Option<&[String]>,
@@ -419,17 +449,7 @@ impl Cluster {
         may_create: bool,
         deadline: Instant,
     ) -> Result<MetadataResponse, ClientError> {
-        let named =
-            |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() };
-        let request = MetadataRequest {
-            topics: topics.map(|topics| topics.iter().map(named).collect()),
-            allow_auto_topic_creation: may_create,
-            ..MetadataRequest::default()
-        };
-        let response = self.call_any_until(&request, deadline).await?;
-        check(response.error_code, None)?;
-        self.remember(&response);
-        Ok(response)
+        Ok(self.best_answer(&metadata_request(topics, may_create), deadline).await?.1.metadata)
     }
 
     /// Returns the names of the topics with these ids, without those that do not exist.
@@ -437,17 +457,13 @@ impl Cluster {
         let by_id = |id: &Uuid| MetadataRequestTopic { topic_id: *id, name: None };
         let topics = Some(ids.iter().map(by_id).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..MetadataRequest::default() };
-        let response = self.call_any(&request).await?;
-        self.remember(&response);
+        let response = self.best_answer(&request, self.retry_deadline()).await?.1.metadata;
         let there = response.topics.into_iter().filter(|topic| topic.error_code == 0);
         Ok(there.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())
     }
 
     fn remember(&mut self, response: &MetadataResponse) {
-        for broker in &response.brokers {
-            let port = u16::try_from(broker.port).unwrap_or(0);
-            self.addresses.insert(broker.node_id, HostPort(&broker.host, port).to_string());
-        }
+        self.addresses.extend(response.brokers.iter().map(|broker| (broker.node_id, address_of(broker))));
         for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
             let leaders = Leaders { partitions: partitions(topic), learnt: Instant::now() };
             self.leaders.insert(topic.name.clone().unwrap_or_default(), leaders);
@@ -534,13 +550,13 @@ impl Cluster {
         }
     }
 
-    /// Finds a coordinator with a single request, and stores its address.
+    /// Finds a coordinator with a single attempt, and stores its address.
     pub(crate) async fn find_coordinator_once(
         &mut self,
         kind: CoordinatorType,
         key: &str,
     ) -> Result<Coordinator, ClientError> {
-        let connection = self.any_connection().await?;
+        let connection = self.current_connection().await?;
         let mut request = FindCoordinatorRequest { key_type: kind as i8, ..FindCoordinatorRequest::default() };
         // Version 4 replaced the single key by a list (KIP-699).
         match connection.version::<FindCoordinatorRequest>(i16::MAX)? {

@@ -22,6 +22,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::cluster::watch::{self, BrokerWatch};
 use crate::error::{ClientError, unsupported};
 use crate::security::{start_tls, tls_failure};
 use crate::{ClientOptions, SecurityError};
@@ -40,6 +41,8 @@ pub struct Connection {
     shared: Arc<Shared>,
     frames: mpsc::Sender<Frame>,
     _reader: Arc<Reading>,
+    /// Only the connections of a [`Cluster`](crate::Cluster) have it.
+    watch: Option<Arc<BrokerWatch>>,
 }
 
 /// An encoded request, and a channel that reports when the operating system has all of it.
@@ -208,7 +211,7 @@ impl Shared {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -266,7 +269,30 @@ impl Connection {
         });
         tokio::spawn(write_frames(write, queue, shared.clone()));
         let reader = tokio::spawn(read_frames(read, shared.clone())).abort_handle();
-        Connection { shared, frames, _reader: Arc::new(Reading(reader)) }
+        Connection { shared, frames, _reader: Arc::new(Reading(reader)), watch: None }
+    }
+
+    pub(crate) fn watched_by(self, watch: Option<Arc<BrokerWatch>>) -> Connection {
+        Connection { watch, ..self }
+    }
+
+    /// Opens another connection to the same broker, with another client id.
+    ///
+    /// # Errors
+    /// Those of [`Connection::open`].
+    pub async fn open_as(&self, client_id: &str) -> Result<Connection, ClientError> {
+        let options = ClientOptions { client_id: client_id.to_owned(), ..self.shared.options.clone() };
+        Ok(Connection::open(&self.shared.address, options).await?.watched_by(self.watch.clone()))
+    }
+
+    /// Waits at most for `limit`, or until the cluster has fenced the broker. Fails with the time that has passed.
+    async fn within<T>(&self, limit: Duration, exchange: impl Future<Output = T>) -> Result<T, Duration> {
+        let begun = Instant::now();
+        tokio::select! {
+            biased;
+            ended = timeout(limit, exchange) => ended.map_err(|_| limit),
+            () = watch::fenced(self.watch.as_ref()) => Err(begun.elapsed()),
+        }
     }
 
     // An old broker answers an ApiVersions request that is too new in version 0, with the versions that it supports (KIP-511).
@@ -406,9 +432,9 @@ impl Connection {
             self.frames.send(frame).await.map_err(|_| shared.lost())?;
             answer.await.map_err(|_| shared.lost())
         };
-        match timeout(after, exchange).await {
+        match self.within(after, exchange).await {
             Ok(body) => read_answer::<R>(body?, version),
-            Err(_) => {
+            Err(after) => {
                 // A response may still arrive after its request timed out. Close the connection, so that the next request uses a new one.
                 self.shared.close(Closed::Lost);
                 Err(ClientError::TimedOut { api: R::API_KEY.name(), after })

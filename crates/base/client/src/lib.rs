@@ -30,7 +30,7 @@ pub use admin::{
 };
 pub use backoff::Backoff;
 pub use bootstrap::bootstrap_addresses;
-pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, Partition};
+pub use cluster::{ClientOptions, Cluster, Coordinator, CoordinatorType, OUTDATED_BROKER, Partition};
 pub use connection::{Connection, api_versions_request};
 pub use consumer::{
     Aborted, AcknowledgeOutcome, AcknowledgeType, AcknowledgedRange, AcquireMode, AssignmentChange, Assignor,

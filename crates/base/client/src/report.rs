@@ -7,7 +7,7 @@ use bytes::Bytes;
 use protocol::{ApiKey, DecodeError, EncodeError, Message, Reader, Request, Struct, Writer};
 
 use crate::error::check;
-use crate::{ClientError, ClientOptions, Connection};
+use crate::{ClientError, Connection};
 
 /// The client id of the connections for Report and for the requests about erasures.
 pub const REPORT_CLIENT_ID: &str = "yeoul-report";
@@ -62,9 +62,7 @@ impl Connection {
     /// # Errors
     /// Those of [`Connection::open`] and [`Connection::call`], or [`ClientError::Refused`] with the error code of the response.
     pub async fn report(&self, kind: ReportKind, query: Bytes) -> Result<Option<Bytes>, ClientError> {
-        let (address, options) = self.origin();
-        let options = ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..options.clone() };
-        let connection = Connection::open(address, options).await?;
+        let connection = self.open_as(REPORT_CLIENT_ID).await?;
         if connection.version::<ReportRequest>(0).is_err() {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! Tests a consumer whose leader responds late or never. The network is simulated, and its clock is paused.
+//! Tests a client whose leader responds late, never, or from an old state. The network is simulated, and its clock is paused.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
@@ -27,12 +27,15 @@ struct Broker {
     unfenced: &'static [u8],
     leader_id: i32,
     leader_epoch: i32,
+    controller_id: i32,
     delay: Duration,
 }
 
-const FIRST: Broker = Broker { id: 1, unfenced: &[1, 2], leader_id: 1, leader_epoch: EPOCH, delay: Duration::ZERO };
-const SECOND: Broker = Broker { id: 2, ..FIRST };
+const FIRST: Broker =
+    Broker { id: 1, unfenced: &[1, 2], leader_id: 1, leader_epoch: EPOCH, controller_id: 1, delay: Duration::ZERO };
+const SECOND: Broker = Broker { id: 2, controller_id: 2, ..FIRST };
 const SLOW: Broker = Broker { delay: Duration::from_secs(20), ..FIRST };
+const SILENT: Broker = Broker { delay: Duration::from_secs(3600), ..FIRST };
 const SUCCESSOR: Broker = Broker { unfenced: &[2], leader_id: 2, leader_epoch: EPOCH + 1, ..SECOND };
 
 fn address(id: u8) -> IpAddr {
@@ -67,7 +70,7 @@ impl Broker {
     }
 
     fn metadata(self) -> MetadataResponse {
-        let Broker { leader_id, leader_epoch, .. } = self;
+        let Broker { leader_id, leader_epoch, controller_id, .. } = self;
         let listed = |id: &u8| MetadataResponseBroker {
             node_id: i32::from(*id),
             host: address(*id).to_string(),
@@ -76,7 +79,12 @@ impl Broker {
         };
         let partitions = vec![MetadataResponsePartition { leader_id, leader_epoch, ..Default::default() }];
         let topics = vec![MetadataResponseTopic { name: Some("t".to_owned()), partitions, ..Default::default() }];
-        MetadataResponse { brokers: self.unfenced.iter().map(listed).collect(), topics, ..Default::default() }
+        MetadataResponse {
+            brokers: self.unfenced.iter().map(listed).collect(),
+            topics,
+            controller_id,
+            ..Default::default()
+        }
     }
 
     /// Returns the record at the fetch offset. Its value is the id of this broker.
@@ -118,17 +126,31 @@ async fn read(consumer: &mut Consumer, count: usize) -> Vec<(i64, u8)> {
     found
 }
 
-/// Reads offset 0 from the first broker, and changes both brokers. Returns the next two records and the seconds until they arrive.
-async fn read_after(changes: [Broker; 2]) -> (Vec<(i64, u8)>, u64) {
+/// Starts both brokers, and connects to the first.
+async fn start() -> ([Arc<Mutex<Broker>>; 2], Cluster) {
     let network = SimulatedNetwork::new(Link::default(), 1);
     let brokers = [FIRST.start(&network).await, SECOND.start(&network).await];
     let options = ClientOptions { sockets: Arc::new(network.host(address(9), Duration::ZERO)), ..Default::default() };
     let cluster = Cluster::connect(&format!("{}:{OTHER_PORT}", address(1)), options).await.expect("the broker runs");
-    let mut consumer = Consumer::assign(cluster, ConsumerOptions::default(), vec![("t".to_owned(), 0, Start::At(0))]);
-    assert_eq!(read(&mut consumer, 1).await, [(0, 1)]);
+    (brokers, cluster)
+}
+
+fn change(brokers: &[Arc<Mutex<Broker>>; 2], changes: [Broker; 2]) {
     for (broker, change) in brokers.iter().zip(changes) {
         *broker.lock().expect("no broker has panicked") = change;
     }
+}
+
+async fn leader(cluster: &mut Cluster) -> Option<i32> {
+    Some(cluster.metadata(None, false).await.ok()?.topics[0].partitions[0].leader_id)
+}
+
+/// Reads offset 0 from the first broker, and changes both brokers. Returns the next two records and the seconds until they arrive.
+async fn read_after(changes: [Broker; 2]) -> (Vec<(i64, u8)>, u64) {
+    let (brokers, cluster) = start().await;
+    let mut consumer = Consumer::assign(cluster, ConsumerOptions::default(), vec![("t".to_owned(), 0, Start::At(0))]);
+    assert_eq!(read(&mut consumer, 1).await, [(0, 1)]);
+    change(&brokers, changes);
     let begun = Instant::now();
     let found = timeout(Duration::from_secs(100), read(&mut consumer, 2)).await.expect("the consumer continues");
     (found, begun.elapsed().as_secs())
@@ -136,8 +158,7 @@ async fn read_after(changes: [Broker; 2]) -> (Vec<(i64, u8)>, u64) {
 
 #[tokio::test(start_paused = true)]
 async fn a_consumer_continues_at_the_successor_of_a_silent_leader_within_two_seconds() {
-    let silent = Broker { delay: Duration::from_secs(3600), ..FIRST };
-    assert_eq!(read_after([silent, SUCCESSOR]).await, (vec![(1, 2), (2, 2)], 1));
+    assert_eq!(read_after([SILENT, SUCCESSOR]).await, (vec![(1, 2), (2, 2)], 1));
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,4 +170,26 @@ async fn a_consumer_waits_for_a_slow_leader() {
 async fn outdated_metadata_does_not_end_a_slow_fetch() {
     let outdated = Broker { leader_epoch: EPOCH - 1, ..SUCCESSOR };
     assert_eq!(read_after([SLOW, outdated]).await, (vec![(1, 1), (2, 1)], 40));
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_requests_and_new_connections_also_leave_a_fenced_broker() {
+    let (brokers, mut cluster) = start().await;
+    assert_eq!(leader(&mut cluster).await, Some(1));
+    change(&brokers, [SILENT, SUCCESSOR]);
+    let begun = Instant::now();
+    assert_eq!(leader(&mut cluster).await, Some(2));
+    assert!(cluster.node(1).await.unwrap_err().is_retriable());
+    assert_eq!(begun.elapsed().as_secs(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_leaves_an_isolated_broker_and_returns_to_an_old_epoch_only_after_a_restore() {
+    let (brokers, mut cluster) = start().await;
+    change(&brokers, [Broker { controller_id: -1, ..FIRST }, SUCCESSOR]);
+    assert_eq!(leader(&mut cluster).await, Some(2));
+    change(&brokers, [FIRST, SILENT]);
+    assert_eq!(leader(&mut cluster.share_connections()).await, None);
+    change(&brokers, [Broker { unfenced: &[1], ..FIRST }, SILENT]);
+    assert_eq!(leader(&mut cluster).await, Some(1));
 }

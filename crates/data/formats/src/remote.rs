@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{ClientError, ClientOptions, Cluster, Connection, REPORT_CLIENT_ID};
+use client::{ClientError, Cluster, Connection, REPORT_CLIENT_ID};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::messages::CallRegistryRequest;
 use registry::subject::{DEFAULT_CONTEXT, qualify, split};
@@ -385,11 +385,7 @@ impl Brokers {
     async fn send(&mut self, target: &str, body: Option<&str>) -> Result<Option<(u16, Vec<u8>)>, ClientError> {
         let connection = match self.connection.take().filter(Connection::is_open) {
             Some(connection) => connection,
-            None => {
-                let options =
-                    ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..self.cluster.options().clone() };
-                Connection::open(self.cluster.any_connection().await?.origin().0, options).await?
-            }
+            None => self.cluster.current_connection().await?.open_as(REPORT_CLIENT_ID).await?,
         };
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let request = CallRegistryRequest {
@@ -402,7 +398,8 @@ impl Brokers {
             Err(ClientError::UnsupportedApi(_)) => None,
             response => Some(response?),
         };
-        self.connection = Some(connection);
+        // After an error of the server, another broker may work.
+        self.connection = response.as_ref().is_none_or(|response| response.status < 500).then_some(connection);
         Ok(response.map(|response| (response.status, response.body.into())))
     }
 }

@@ -131,7 +131,7 @@ async fn settled(cluster: &mut Cluster, query: &LagQuery, patience: Duration) ->
 
 async fn ask(cluster: &mut Cluster, query: &LagQuery) -> Result<Option<Bytes>, ClientError> {
     let query = serde_json::to_vec(query).expect("a query contains only strings");
-    cluster.any_connection().await?.report(ReportKind::Lag, query.into()).await
+    cluster.current_connection().await?.report(ReportKind::Lag, query.into()).await
 }
 
 fn is_settled(report: &LagReport) -> bool {
@@ -184,6 +184,7 @@ fn refusal(error: ClientError, query: &LagQuery) -> Failure {
             "You need the permission Describe for group {}. Ask an administrator for it",
             printable(group)
         )),
+        (Some(ErrorCode::NotController), _) => Failure::failed(client::OUTDATED_BROKER),
         _ => error.into(),
     }
 }

@@ -122,14 +122,13 @@ impl Cluster {
     /// Connects to the node that handles requests for a resource: the broker itself for broker settings and loggers, any broker for others.
     /// A client of controllers uses the active controller for other resources, and if the request `needs_active`.
     async fn responsible(&mut self, resource: &ConfigResource, needs_active: bool) -> Result<Connection, ClientError> {
-        let any = self.any_connection().await?;
+        let any = self.current_connection().await?;
         let is_of_a_node = matches!(resource.kind, ConfigResourceType::Broker | ConfigResourceType::BrokerLogger);
         let id = resource.name.parse().ok().filter(|_| is_of_a_node);
         if any.version::<MetadataRequest>(i16::MAX).is_err() {
             return self.broker_or_controller(id.filter(|_| !needs_active)).await;
         }
         let Some(id) = id else { return Ok(any) };
-        self.metadata(Some(&[]), false).await?;
         self.node(id).await
     }
 }

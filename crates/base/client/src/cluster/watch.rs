@@ -1,69 +1,92 @@
 //! Notices that the cluster has replaced a silent broker. Such a broker closes no connection, so only the other brokers can tell.
 
-use std::collections::HashMap;
+use std::future::pending;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use protocol::messages::metadata_request::MetadataRequestTopic;
-use protocol::messages::{MetadataRequest, MetadataResponse};
-use tokio::time::sleep;
+use protocol::ApiKey;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
-use super::Cluster;
-use crate::connection::Connection;
-use crate::consumer::TopicPartition;
+use super::current::{ask, metadata_request};
+use super::known::Known;
+use super::{ClientOptions, Cluster};
+use crate::connection::{Connection, locked};
+use crate::error::ClientError;
 
-/// The pause before each metadata request.
+/// A response is overdue after this time, besides the time for which the broker may hold the request.
+const OVERDUE_AFTER: Duration = Duration::from_millis(750);
+/// The pause between two metadata requests to one broker.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 
-/// Asks the other brokers about a broker whose response is overdue.
+/// Asks the other brokers about the broker of a connection, while a response is overdue.
+#[derive(Debug)]
 pub(crate) struct BrokerWatch {
-    others: Cluster,
-    broker: i32,
-    /// One of the partitions that the broker serves. Its leader epoch exposes outdated metadata.
-    partition: TopicPartition,
-    leader_epoch: i32,
+    address: String,
+    options: ClientOptions,
+    known: Arc<Mutex<Known>>,
+    overdue_after: Duration,
+    /// One request asks for all requests of the connection.
+    turn: tokio::sync::Mutex<()>,
 }
 
 impl Cluster {
-    /// Prepares a watch for a broker that serves this partition in this leader epoch. It opens no connection yet.
-    pub(crate) fn watch(&self, broker: i32, partition: TopicPartition, leader_epoch: i32) -> BrokerWatch {
-        // A bootstrap address can be another name of the watched broker.
-        let mut others = Cluster { bootstrap: Vec::new(), connections: HashMap::new(), ..self.share_connections() };
-        others.addresses.remove(&broker);
-        BrokerWatch { others, broker, partition, leader_epoch }
-    }
-
-    /// Replaces all shared connections, so that the next metadata request goes to this broker.
-    pub(crate) fn switch_to(&mut self, connection: Connection) {
-        self.connections = HashMap::from([(connection.origin().0.to_owned(), connection)]);
+    /// Prepares a connection to a broker that may hold requests for `wait_max`.
+    pub(super) fn watch(&self, address: &str, wait_max: Duration) -> Arc<BrokerWatch> {
+        Arc::new(BrokerWatch {
+            address: address.to_owned(),
+            options: self.options.clone(),
+            known: self.known.clone(),
+            overdue_after: wait_max + OVERDUE_AFTER,
+            turn: tokio::sync::Mutex::default(),
+        })
     }
 }
 
 impl BrokerWatch {
-    /// Waits for `delay`, and then until the cluster has fenced the broker. Returns the connection to the broker that says so. For a broker
-    /// that is only slow, it never returns.
-    pub(crate) async fn replaced(mut self, delay: Duration) -> Connection {
-        sleep(delay).await;
-        loop {
-            sleep(ASK_EVERY).await;
-            // The box keeps the large state of a new connection out of each fetch.
-            if let Some(informant) = Box::pin(self.ask()).await {
-                return informant;
-            }
+    /// Opens the connection. This attempt and each later request time out when the cluster has fenced the broker.
+    pub(super) async fn open(self: Arc<Self>) -> Result<Connection, ClientError> {
+        let begun = Instant::now();
+        tokio::select! {
+            biased;
+            opened = Box::pin(Connection::open(&self.address, self.options.clone())) => Ok(opened?.watched_by(Some(self.clone()))),
+            () = fenced(Some(&self)) => Err(ClientError::TimedOut { api: ApiKey::API_VERSIONS.name(), after: begun.elapsed() }),
         }
     }
 
-    async fn ask(&mut self) -> Option<Connection> {
-        let topics = Some(vec![MetadataRequestTopic { name: Some(self.partition.0.clone()), ..Default::default() }]);
-        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-        let connection = self.others.try_any().await.ok()?;
-        let metadata = connection.call(&request).await.ok()?;
-        self.is_replaced_in(&metadata).then_some(connection)
+    /// Returns when the broker at this address reports the fence. The box ends a cycle of types, because requests contain their watch.
+    fn await_report(self: Arc<Self>, address: String) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        Box::pin(async move {
+            while self.keep_asking(&address).await.is_err() {
+                sleep(ASK_EVERY).await;
+            }
+            locked(&self.known).preferred = Some(address);
+        })
     }
 
-    fn is_replaced_in(&self, metadata: &MetadataResponse) -> bool {
-        let mut partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
-        let partition = partitions.find(|it| it.partition_index == self.partition.1);
-        let is_fenced = metadata.brokers.iter().all(|it| it.node_id != self.broker);
-        is_fenced && partition.is_some_and(|it| it.leader_id != self.broker && it.leader_epoch >= self.leader_epoch)
+    async fn keep_asking(&self, address: &str) -> Result<(), ClientError> {
+        let connection = Connection::open(address, self.options.clone()).await?;
+        // The leader epochs of a topic expose outdated metadata.
+        let request = metadata_request(Some(locked(&self.known).any_topic().as_slice()), false);
+        loop {
+            let answer = ask(&connection, &request, self.options.request_timeout).await?;
+            if locked(&self.known).shows_fenced(&answer, &self.address) {
+                return Ok(());
+            }
+            sleep(ASK_EVERY).await;
+        }
+    }
+}
+
+/// Waits until a response is overdue, and then until the cluster has fenced the broker. For a broker that is only slow, it never returns.
+pub(crate) async fn fenced(watch: Option<&Arc<BrokerWatch>>) {
+    let Some(watch) = watch.filter(|watch| locked(&watch.known).brokers.len() > 1) else { return pending().await };
+    sleep(watch.overdue_after).await;
+    let _turn = watch.turn.lock().await;
+    let others = locked(&watch.known).brokers.clone().into_values().filter(|address| *address != watch.address);
+    let mut reports: JoinSet<()> = others.map(|address| watch.clone().await_report(address)).collect();
+    if reports.join_next().await.is_none() {
+        pending().await
     }
 }

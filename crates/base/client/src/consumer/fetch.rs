@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
+use protocol::ErrorCode;
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ApiKey, ErrorCode};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -12,7 +12,7 @@ use super::fetch_session::{FetchSession, Wanted};
 use super::fetched::Fetched;
 use super::read_replicas::ReadReplicas;
 use super::{ConsumerOptions, ConsumerRecord, Position, Start, TopicPartition};
-use crate::cluster::{BrokerWatch, Cluster, Partition, millis};
+use crate::cluster::{Cluster, Partition, millis};
 use crate::connection::Connection;
 use crate::error::{ClientError, check};
 
@@ -36,8 +36,6 @@ struct FetchResult {
     broker: i32,
     requested: RequestedOffsets,
     response: Result<FetchResponse, ClientError>,
-    /// The connection to another broker, if that broker has reported the replacement of this one.
-    informant: Option<Connection>,
 }
 
 /// Fetches records ahead of the caller.
@@ -97,7 +95,7 @@ impl Fetcher {
         }
         let mut unreachable = None;
         for (broker, wanted) in self.wanted(cluster, options, positions).await? {
-            let connection = match self.connection(cluster, broker).await {
+            let connection = match self.connection(cluster, broker, options.wait_max).await {
                 Ok(connection) => connection,
                 Err(error) if error.is_retriable() => {
                     wanted.keys().for_each(|(topic, _)| cluster.forget(topic));
@@ -107,16 +105,14 @@ impl Fetcher {
                 }
                 Err(error) => return Err(error),
             };
-            let Some((tp, first)) = wanted.first_key_value() else { continue };
-            let (watch, wait_max) = (cluster.watch(broker, tp.clone(), first.leader_epoch), options.wait_max);
             let requested = wanted.iter().map(|(tp, wanted)| (tp.clone(), wanted.from)).collect();
             let session = self.sessions.entry(broker).or_default();
             let request = request(options, session.next(wanted, options.partition_bytes_max));
             self.outstanding.push(broker);
             self.requests.spawn(async move {
-                let (response, informant) = fetch(&connection, &request, watch, wait_max).await;
+                let response = connection.call_up_to(&request, FETCH_VERSION_MAX).await;
                 connection.throttle(response.as_ref().map_or(0, |response| response.throttle_time_ms));
-                FetchResult { broker, requested, response, informant }
+                FetchResult { broker, requested, response }
             });
         }
         unreachable.filter(|_| self.outstanding.is_empty()).map_or(Ok(()), Err)
@@ -169,11 +165,16 @@ impl Fetcher {
         }
     }
 
-    async fn connection(&mut self, cluster: &mut Cluster, broker: i32) -> Result<Connection, ClientError> {
+    async fn connection(
+        &mut self,
+        cluster: &mut Cluster,
+        broker: i32,
+        wait_max: Duration,
+    ) -> Result<Connection, ClientError> {
         if let Some(open) = self.connections.get(&broker).filter(|connection| connection.is_open()) {
             return Ok(open.clone());
         }
-        let connection = cluster.connect_separately(broker).await?;
+        let connection = cluster.connect_separately(broker, wait_max).await?;
         self.connections.insert(broker, connection.clone());
         Ok(connection)
     }
@@ -186,7 +187,7 @@ impl Fetcher {
         positions: &mut BTreeMap<TopicPartition, Position>,
         result: Option<FetchResult>,
     ) -> Result<(), ClientError> {
-        let Some(FetchResult { broker, requested, response, informant }) = result else {
+        let Some(FetchResult { broker, requested, response }) = result else {
             self.outstanding.clear();
             self.sessions.values_mut().for_each(FetchSession::restart);
             return Err(ClientError::refused(ErrorCode::UnknownServerError));
@@ -198,10 +199,6 @@ impl Fetcher {
         if matches!(response, Err(ClientError::TimedOut { .. })) {
             // Otherwise the request for the new leader could wait for the same broker.
             cluster.disconnect(broker);
-        }
-        if let Some(informant) = informant {
-            self.connections.remove(&broker);
-            cluster.switch_to(informant);
         }
         let response = self.sessions.entry(broker).or_default().on_response(response);
         let taken = response.and_then(|response| self.on_response(options, positions, &requested, response));
@@ -309,24 +306,6 @@ impl<'a> Ahead<'a> {
         let much = |bytes: usize, max: i32| bytes > usize::try_from(max).unwrap_or(0);
         let is_enough = much(bytes, options.partition_bytes_max) || much(self.bytes, options.fetch_bytes_max / 2);
         (!is_enough).then_some(end)
-    }
-}
-
-/// Sends a fetch. It times out early if another broker reports that this one is replaced, and then also returns the connection to the other.
-async fn fetch(
-    connection: &Connection,
-    request: &FetchRequest,
-    watch: BrokerWatch,
-    wait_max: Duration,
-) -> (Result<FetchResponse, ClientError>, Option<Connection>) {
-    connection.wait_while_throttled().await;
-    let sent = Instant::now();
-    tokio::select! {
-        biased;
-        response = connection.call_up_to(request, FETCH_VERSION_MAX) => (response, None),
-        informant = watch.replaced(wait_max) => {
-            (Err(ClientError::TimedOut { api: ApiKey::FETCH.name(), after: sent.elapsed() }), Some(informant))
-        }
     }
 }
 

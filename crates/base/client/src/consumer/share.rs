@@ -217,7 +217,7 @@ impl ShareConsumer {
         let is_busy = self.deliveries.sessions.get(&leader).is_some_and(Session::is_busy);
         if !is_busy && !self.connections.get(&leader).is_some_and(Connection::is_open) {
             self.deliveries.restart(leader);
-            let connection = self.cluster.connect_separately(leader).await?;
+            let connection = self.cluster.connect_separately(leader, self.options.wait_max).await?;
             self.connections.insert(leader, connection);
         }
         Ok(())

@@ -2,6 +2,7 @@
 //! connection: a join can take as long as a rebalance, and brokers handle the requests of a connection in order.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use protocol::ErrorCode;
 use tokio::sync::{Notify, mpsc};
@@ -315,5 +316,5 @@ pub(in crate::consumer) async fn connect_to_coordinator(
     group_id: &str,
 ) -> Result<Connection, ClientError> {
     let found = cluster.find_coordinator_once(CoordinatorType::Group, group_id).await?;
-    cluster.connect_separately(found.node_id).await
+    cluster.connect_separately(found.node_id, Duration::ZERO).await
 }
