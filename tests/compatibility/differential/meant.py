@@ -97,7 +97,10 @@ MEANT = [
     Allowed("GetTelemetrySubscriptions|PushTelemetry", ANY, "subscription_id",
             "The subscription ID depends on a random instance ID of each broker"),
     Allowed("OffsetForLeaderEpoch", "invalid epochs", ".*",
-            "Yeoul treats leader epochs below -1 as unknown. Apache Kafka returns the end offset 0"),
+            "Yeoul treats leader epochs below -1 as unknown. Apache Kafka returns the end offset 0. "
+            "For an epoch above its own, Yeoul returns `UNKNOWN_LEADER_EPOCH`, unless the client and the controller confirm its epoch"),
+    Allowed("Fetch", "an unknown last fetched epoch", ".*error_code",
+            "For a last fetched epoch above its own, Yeoul returns `UNKNOWN_LEADER_EPOCH`. Apache Kafka returns `OFFSET_OUT_OF_RANGE`"),
     Allowed("Fetch", "(negative bytes for|a negative byte limit).*", ".*",
             "Yeoul treats a negative byte limit as 0. Apache Kafka returns `UNKNOWN_SERVER_ERROR`"),
     Allowed("Fetch", "bytes for the first batch", r".*\.records\.\*",

@@ -61,6 +61,11 @@ Kafka without a metrics receiver does the same.
 | key | API | Kafka {kafka} | Yeoul | cases | clients | other tests |
 |---|---|---|---|---|---|---|
 """
+ISOLATED = """
+An [isolated or resumed broker](../cluster.md#an-isolated-broker) differs too. Apache Kafka answers from its old state. Yeoul returns
+`NOT_LEADER_OR_FOLLOWER` for Fetch, ShareFetch, ListOffsets and OffsetForLeaderEpoch, and `NOT_COORDINATOR` for OffsetFetch.
+It keeps no fetch session, and its Metadata names no controller.
+"""
 
 
 def versions(pair):
@@ -114,7 +119,7 @@ def page(kafka, yeoul):
     rows = "".join(row(key, kafka, yeoul) for key in sorted(broker_apis()))
     kept = listed("Differences from Apache Kafka", ABOUT_DIFFERENCES, MEANT)
     missing = listed("Missing features", "These differences will disappear when Yeoul supports the features.", MISSING) if MISSING else ""
-    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + missing + COMPACTION
+    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + ISOLATED + missing + COMPACTION
 
 
 def is_fresh(kafka, yeoul):

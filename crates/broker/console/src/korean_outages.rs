@@ -90,8 +90,8 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Broker {id} is cut off", "{id}번 브로커가 고립되었습니다"),
     (
-        "Neither a controller nor a follower answers it, so it rejects writes to partitions that can have another leader.",
-        "컨트롤러도 팔로워도 응답하지 않아, 다른 리더가 있을 수 있는 파티션에 대한 쓰기를 거부합니다.",
+        "Neither a controller nor a follower answers it, so it rejects reads and writes of partitions that can have another leader.",
+        "컨트롤러도 팔로워도 응답하지 않아, 다른 리더가 있을 수 있는 파티션에 대한 읽기와 쓰기를 거부합니다.",
     ),
     ("Check the network of broker {id}.", "{id}번 브로커의 네트워크를 확인하세요."),
     ("Controller {id} is down or behind", "{id}번 컨트롤러가 중단되었거나 뒤처져 있습니다"),

@@ -7,7 +7,7 @@ use protocol::{ApiKey, ErrorCode, Uuid};
 use crate::api::ApiState;
 use crate::coordinators::Coordinators;
 use crate::log_dirs::LogDirs;
-use crate::membership::Membership;
+use crate::membership::{Membership, health};
 use crate::meters::Meters;
 use crate::monitoring::Monitoring;
 use crate::network::Peer;
@@ -64,6 +64,16 @@ impl Broker {
             TopicKey::Id(id) => Some(*id),
         };
         topic_id.and_then(|id| self.partitions.served.in_any_role(id, *number)).ok_or(ErrorCode::NotLeaderOrFollower)
+    }
+
+    /// Fails with `NOT_LEADER_OR_FOLLOWER` if a client must not read a partition here, because another broker can have a newer state.
+    pub(crate) fn check_current(&self, partition: &Partition) -> Result<(), ErrorCode> {
+        if !health::refuses_reads(&self.node) {
+            return Ok(());
+        }
+        partition.check(|rules| {
+            if partition.leads && !rules.has_successor() { Ok(()) } else { Err(ErrorCode::NotLeaderOrFollower) }
+        })
     }
 
     fn partition_of(&self, topic: &metadata::Topic, number: i32) -> Result<Arc<Partition>, ErrorCode> {

@@ -14,6 +14,7 @@ use protocol::{ApiKey, ErrorCode, Listener, Message, Reader, Request};
 
 use super::Call;
 use crate::Broker;
+use crate::membership::health;
 use crate::monitoring::{caches, group_names, sampling};
 use crate::network::{CloseReason, Started};
 use crate::node::long_work::run_blocking;
@@ -52,6 +53,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
 
 async fn answer(broker: &Arc<Broker>, call: &Call, request: ReportRequest) -> Result<Bytes, ErrorCode> {
     match ReportKind::from_code(request.kind).ok_or(ErrorCode::UnsupportedVersion)? {
+        ReportKind::Lag if health::refuses_reads(&broker.node) => Err(ErrorCode::NotController),
         ReportKind::Lag => lag(broker, call, &request.query).await,
         ReportKind::Status => status(broker, call, &request.query).await,
         ReportKind::Scrub => scrub(broker, call, &request.query).await,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use config::keys::broker::BROKER_SESSION_TIMEOUT_MS;
 use controller::DiskHealth;
-use futures::future::join;
+use futures::future::join3;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -19,12 +19,20 @@ const INTERVAL: Duration = Duration::from_millis(500);
 const EVIDENCE_WAIT: Duration = Duration::from_secs(1);
 /// With pulses, a broker is out of contact when the fetches of its followers are this late.
 const FETCH_DELAY_MAX: Duration = Duration::from_secs(1);
+/// After this time, an attempt to catch up tries a new connection.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time in which a resumed node handles the messages that have waited in its sockets.
+const BACKLOG_MS: i64 = 500;
 
 /// Runs until it is canceled.
 pub(crate) async fn watch(node: Arc<Node>, membership: Arc<Membership>, directories: Arc<Directories>, bounds: Bounds) {
-    let session_ms = node.config().values().long(BROKER_SESSION_TIMEOUT_MS);
-    join(watch_disks(&node, &membership, &directories, &bounds, session_ms), watch_links(&node, &bounds, session_ms))
-        .await;
+    let session_ms = session_ms(&node);
+    let disks = watch_disks(&node, &membership, &directories, &bounds, session_ms);
+    join3(disks, watch_links(&node, &bounds, session_ms), catch_up_after_absences(&node)).await;
+}
+
+fn session_ms(node: &Node) -> i64 {
+    node.config().values().long(BROKER_SESSION_TIMEOUT_MS)
 }
 
 async fn watch_disks(
@@ -92,20 +100,24 @@ impl Probe {
     }
 }
 
-/// An isolated broker still accepts connections and serves reads, because it can be the last survivor.
+/// An isolated broker still accepts connections for the partitions that no other broker can lead.
 async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
     let (clock, health) = (&node.host.clock, &node.health);
-    let is_silent =
-        || health.contact_ms() > 0 && clock.uptime_ms() - health.contact_ms() >= silence_max_ms(node, session_ms);
     let mut closed_ms = i64::MIN;
     loop {
         sleep(INTERVAL).await;
         // Without a majority of the controllers, no partition gets another leader.
-        let may_be_replaced = async || timeout(EVIDENCE_WAIT, voters::majority_ended(node)).await.is_err();
-        let is_isolated = is_silent() && has_successor(node) && may_be_replaced().await && is_silent();
+        let has_doubt = lacks_contact(node) || absent_until_ms(node).is_some();
+        let has_ended = has_doubt && timeout(EVIDENCE_WAIT, voters::majority_ended(node)).await.is_ok();
+        health.quorum_ended.set(if has_ended { clock.uptime_ms() } else { 0 });
+        let is_cut_off = has_doubt && !has_ended && is_silent(node);
+        if is_cut_off {
+            health.cut_off.set(clock.uptime_ms());
+        }
+        let is_isolated = is_cut_off && has_successor(node);
         if health.is_isolated.set(is_isolated) && is_isolated {
             tracing::error!(
-                "neither a controller nor a follower has answered in time, so this broker rejects writes to \
+                "neither a controller nor a follower has answered in time, so this broker rejects reads and writes of \
                  partitions that can have another leader. Check the network of this machine"
             );
         }
@@ -114,6 +126,53 @@ async fn watch_links(node: &Node, bounds: &Bounds, session_ms: i64) {
             bounds.close_clients();
         }
     }
+}
+
+/// Contact does not end an absence: a message can be older than the pause, and the metadata can arrive later.
+async fn catch_up_after_absences(node: &Node) {
+    loop {
+        sleep(INTERVAL).await;
+        let Some(absent_ms) = absent_until_ms(node) else { continue };
+        // A replaced controller would confirm its own metadata.
+        if node.is_active_controller() && node.health.contact_ms() < absent_ms + BACKLOG_MS {
+            continue;
+        }
+        let asked_ms = node.host.clock.uptime_ms();
+        if let Ok(Ok(())) = timeout(CATCH_UP_TIMEOUT, node.catch_up()).await {
+            node.health.caught_up.set(asked_ms);
+        }
+    }
+}
+
+/// The only voter misses no change.
+fn absent_until_ms(node: &Node) -> Option<i64> {
+    node.health.absent_until_ms(node.host.clock.uptime_ms()).filter(|_| !node.quorum.is_only_voter())
+}
+
+fn is_silent(node: &Node) -> bool {
+    let due_ms = node.host.clock.uptime_ms() - silence_max_ms(node, session_ms(node));
+    (1..=due_ms).contains(&node.health.contact_ms())
+}
+
+/// Whether a running controller could have fenced this broker by now.
+fn lacks_contact(node: &Node) -> bool {
+    let due_ms = node.host.clock.uptime_ms() - session_ms(node);
+    is_silent(node) || (1..=due_ms).contains(&node.health.heartbeat.get())
+}
+
+/// Whether the cluster may have continued without this broker. Unlike [`refuses_reads`], it does not wait for the probes.
+pub(crate) fn may_be_outdated(node: &Node) -> bool {
+    let others_may_decide = node.health.quorum_ended.get() == 0 && !node.quorum.is_only_voter();
+    absent_until_ms(node).is_some() || (others_may_decide && lacks_contact(node))
+}
+
+/// Whether clients must read elsewhere, because this broker is isolated, or has not caught up after an isolation or a pause.
+pub(crate) fn refuses_reads(node: &Node) -> bool {
+    let Some(absent_ms) = absent_until_ms(node) else { return false };
+    let is_survivor = node.health.quorum_ended.get() > absent_ms;
+    // Brokers that reach each other also work while the controllers are silent.
+    let has_lasting_contact = node.health.contact_ms() > absent_ms + session_ms(node);
+    !is_survivor && !has_lasting_contact
 }
 
 /// Whether the other nodes can replace this broker before its session ends.

@@ -183,6 +183,7 @@ impl LifecycleShell {
                     if !(health::is_replaced_early(&self.node) && self.node.is_active_controller()) {
                         self.node.health.note_contact(self.now_ms());
                     }
+                    self.node.health.heartbeat.set(self.now_ms());
                     self.node.health.is_fenced.set(response.is_fenced);
                 }
             }

@@ -5,12 +5,22 @@ use std::time::Duration;
 
 /// A timer that is this late shows a pause of the process.
 const PAUSE_MIN_MS: i64 = 500;
+/// If a timer is this late, the other nodes may have replaced this one.
+const LONG_PAUSE_MS: i64 = 1_000;
 
 /// What a running node knows about its own disks and links.
 #[derive(Default)]
 pub(crate) struct Health {
     /// The uptime of the last heartbeat response, pulse, or fetch of a follower.
     contact_ms: AtomicI64,
+    /// The last heartbeat response.
+    pub(crate) heartbeat: Uptime,
+    /// When the node last had no contact although the controllers may have run.
+    pub(crate) cut_off: Uptime,
+    /// The node has all metadata that was committed before this time.
+    pub(crate) caught_up: Uptime,
+    /// The last probe of the controllers, if it has shown that most of them have ended.
+    pub(crate) quorum_ended: Uptime,
     /// Whether the broker has had no contact for so long that its partitions probably have other leaders.
     pub(crate) is_isolated: Flag,
     /// Whether the nodes of the cluster exchange pulses.
@@ -31,6 +41,26 @@ impl Health {
 
     pub(crate) fn contact_ms(&self) -> i64 {
         self.contact_ms.load(Ordering::Relaxed)
+    }
+
+    /// Returns the uptime at which the last isolation or long pause ended, unless the node has caught up since.
+    pub(crate) fn absent_until_ms(&self, now_ms: i64) -> Option<i64> {
+        let until_ms = self.cut_off.get().max(self.pause.long_until_ms(now_ms));
+        (until_ms > self.caught_up.get()).then_some(until_ms)
+    }
+}
+
+/// The uptime of an event in milliseconds, or 0.
+#[derive(Default)]
+pub(crate) struct Uptime(AtomicI64);
+
+impl Uptime {
+    pub(crate) fn get(&self) -> i64 {
+        self.0.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set(&self, uptime_ms: i64) {
+        self.0.store(uptime_ms, Ordering::Release);
     }
 }
 
@@ -55,12 +85,15 @@ pub(crate) struct LastPause {
     due_ms: AtomicI64,
     from_ms: AtomicI64,
     to_ms: AtomicI64,
+    /// A later short pause must not hide a long one.
+    long_until: Uptime,
 }
 
 impl LastPause {
     /// Records that the process runs. The next call is due after `interval`.
     pub(crate) fn tick(&self, now_ms: i64, interval: Duration) {
         let (from_ms, to_ms) = self.period_ms(now_ms);
+        self.long_until.set(self.long_until_ms(now_ms));
         self.from_ms.store(from_ms, Ordering::Relaxed);
         self.to_ms.store(to_ms, Ordering::Relaxed);
         self.due_ms.store(now_ms + interval.as_millis() as i64, Ordering::Release);
@@ -71,6 +104,11 @@ impl LastPause {
         let (from_ms, to_ms) = self.period_ms(now_ms);
         let overlap_ms = to_ms - from_ms.max(now_ms - span.as_millis() as i64);
         Duration::from_millis(overlap_ms.try_into().unwrap_or(0))
+    }
+
+    fn long_until_ms(&self, now_ms: i64) -> i64 {
+        let (from_ms, to_ms) = self.period_ms(now_ms);
+        if to_ms - from_ms >= LONG_PAUSE_MS { to_ms } else { self.long_until.get() }
     }
 
     fn period_ms(&self, now_ms: i64) -> (i64, i64) {

@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use super::feed::{self, Bookmark, Portion};
 use super::{CATCH_UP_TIMEOUT, Snapshot, Unavailable, writer};
 use crate::Broker;
+use crate::membership::health;
 use crate::node::{Node, long_work, topic_settings};
 
 pub(super) const INFLATED_BYTES_MAX: usize = 64 << 20;
@@ -65,6 +66,7 @@ async fn run_rounds(broker: Arc<Broker>) {
         let round = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
         // Old metadata could name a deposed leader, or lack the topic. Without the controller, the read still adds known ids.
         let has_metadata = matches!(timeout(CATCH_UP_TIMEOUT, broker.node.catch_up()).await, Ok(Ok(())));
+        let has_metadata = has_metadata && !health::refuses_reads(&broker.node);
         let confirm = |()| has_metadata.then_some(()).ok_or_else(|| Unavailable::now("no controller answers"));
         let result = update(&broker, &mut replay).await.and_then(confirm);
         let lasting = |result: Result<(), Unavailable>| result.err().filter(|error| error.is_lasting);

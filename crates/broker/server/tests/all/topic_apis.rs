@@ -91,7 +91,8 @@ async fn the_current_leader_epoch_ends_at_the_end_of_the_log() {
         };
         let written = i64::from(version - 2);
         assert_eq!(request(0, -1, 0).await, (0, 0, written), "the current epoch");
-        assert_eq!(request(0, 0, 7).await, (0, -1, -1), "a future epoch");
+        assert_eq!(request(0, 0, 7).await, (0, -1, -1), "the epoch of a deleted topic");
+        assert_eq!(request(0, -1, 7).await, (ErrorCode::UnknownLeaderEpoch.code(), -1, -1));
         assert_eq!(request(0, 0, -1).await, (0, -1, -1), "no epoch");
         assert_eq!(request(0, 9, 0).await, (ErrorCode::UnknownLeaderEpoch.code(), -1, -1));
         assert_eq!(request(5, -1, 0).await, (ErrorCode::UnknownTopicOrPartition.code(), -1, -1));

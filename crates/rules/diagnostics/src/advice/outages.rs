@@ -145,7 +145,7 @@ pub(super) fn hanging_disk(id: i32) -> Advice {
 
 pub(super) fn isolated(id: i32) -> Advice {
     Advice::new(say!("Broker {id} is cut off", id = number(id)))
-        .because(say!("Neither a controller nor a follower answers it, so it rejects writes to partitions that can have another leader."))
+        .because(say!("Neither a controller nor a follower answers it, so it rejects reads and writes of partitions that can have another leader."))
         .then(say!("Check the network of broker {id}.", id = number(id)))
 }
 

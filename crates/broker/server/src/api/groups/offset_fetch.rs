@@ -18,6 +18,7 @@ use crate::Broker;
 use crate::api::{Call, Handle};
 use crate::coordinators::shell::error_code_of;
 use crate::network::Started;
+use crate::node::internal_topics::CONSUMER_OFFSETS;
 use crate::node::long_work::join_many;
 use crate::security::access::Access;
 
@@ -30,6 +31,9 @@ impl Handle for OffsetFetchRequest {
         let groups = offset_fetch_groups(version, self).into_iter();
         let access = call.access(broker);
         let fetched = groups.map(|group| match access.check(checks::offset_fetch::GROUP, &group.group_id) {
+            Ok(()) if may_have_moved(broker, &group.group_id) => {
+                ready(refused_group(group, ErrorCode::NotCoordinator)).right_future()
+            }
             Ok(()) => fetch(broker, &access, version, group, require_stable).left_future(),
             Err(error) => ready(refused_group(group, error)).right_future(),
         });
@@ -40,6 +44,12 @@ impl Handle for OffsetFetchRequest {
             response
         })
     }
+}
+
+/// Whether another broker can have newer offsets of a group that this broker coordinates.
+fn may_have_moved(broker: &Broker, group_id: &str) -> bool {
+    let Some(number) = broker.coordinators.groups.partition_of(group_id) else { return false };
+    broker.partition_by_name(CONSUMER_OFFSETS, number).is_ok_and(|led| broker.check_current(&led).is_err())
 }
 
 /// Sends the request now. The future returns the response.

@@ -14,6 +14,7 @@ use crate::Broker;
 use crate::api::forwarding::{Forwardable, forward_change};
 use crate::api::guards::Guard;
 use crate::api::{Call, Handle};
+use crate::membership::health;
 use crate::network::Started;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::node::{ChangeError, topic_settings};
@@ -104,6 +105,11 @@ impl Forwardable for ConfirmErasureRequest {
 
 impl Handle for DescribeErasuresRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
+        if health::refuses_reads(&broker.node) {
+            let error_code = ErrorCode::NotController.code();
+            let error_message = Some(client::OUTDATED_BROKER.to_owned());
+            return call.done(&DescribeErasuresResponse { error_code, error_message, ..Default::default() });
+        }
         let (published, access) = (broker.node.published(), call.access(broker));
         let answer = || call.done(&describe(&self, &published.image, &access));
         if response_bytes(&self, &published.image) > LARGE_REQUEST_BYTES {

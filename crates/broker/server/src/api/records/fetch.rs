@@ -28,6 +28,7 @@ use self::delayed::DelayedFetch;
 use self::throttle::Throttled;
 use crate::Broker;
 use crate::api::{Call, Handle, new_leaders};
+use crate::membership::health;
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
 use crate::partitions::fetch_sessions::{
@@ -68,7 +69,7 @@ impl Handle for FetchRequest {
             }
         };
         let mut fetch = Fetch::new(broker, call, &access, self, plan);
-        if fetch.plan.session.is_some() && fetch.is_wasteful() {
+        if fetch.plan.session.is_some() && (fetch.is_wasteful() || !may_park(broker, &fetch.request)) {
             broker.partitions.fetch_sessions.close(fetch.plan.session_id);
             if fetch.plan.is_incremental {
                 let error_code = ErrorCode::FetchSessionIdNotFound.code();
@@ -85,6 +86,11 @@ impl Handle for FetchRequest {
     }
 }
 
+/// An idle partition gets no checks, so its consumer would stay at a former leader.
+fn may_park(broker: &Broker, request: &FetchRequest) -> bool {
+    follower_id(request).is_some() || !health::refuses_reads(&broker.node)
+}
+
 fn plan(
     broker: &Broker,
     call: &Call,
@@ -93,7 +99,9 @@ fn plan(
     uptime_ms: i64,
 ) -> Result<Plan, ErrorCode> {
     let (sessions, slot) = (&broker.partitions.fetch_sessions, &call.slot());
-    if let Some(mut known) = sessions.take_sessionless(request, slot, || conditions(broker, call, access, request)) {
+    if may_park(broker, request)
+        && let Some(mut known) = sessions.take_sessionless(request, slot, || conditions(broker, call, access, request))
+    {
         return Ok(Plan {
             partitions: known.unpark(read_limit(request), true),
             sessionless: Some(known),
@@ -387,6 +395,21 @@ impl Fetch {
         }
     }
 
+    /// An absence of this broker can begin during the wait. And an offset beyond its end can exist at its successor.
+    fn withhold_outdated(&self, reading: &mut Reading) {
+        let refuses_reads = health::refuses_reads(&self.broker.node);
+        for (target, read) in self.targets.iter().zip(&mut reading.partitions) {
+            let Ok(partition) = &target.partition else { continue };
+            let is_ahead = matches!(read, Err(ErrorCode::OffsetOutOfRange))
+                && target.requested.fetch_offset > partition.log.high_watermark();
+            let may_exist = is_ahead && partition.replica.is_some() && health::may_be_outdated(&self.broker.node);
+            if may_exist || (refuses_reads && self.broker.check_current(partition).is_err()) {
+                reading.bytes -=
+                    std::mem::replace(read, Err(ErrorCode::NotLeaderOrFollower)).map_or(0, |read| read.bytes);
+            }
+        }
+    }
+
     /// Waits until the fetch must respond. Parked partitions join the fetch when they change.
     async fn wait(&mut self, reading: Reading, deadline: Instant) {
         let delayed = DelayedFetch::new(self.bounds.up_to, self.bytes_min);
@@ -458,7 +481,10 @@ impl Fetch {
         self.call.respond(&response).noting(|notes| notes.awaited = self.awaited)
     }
 
-    fn respond(&mut self, reading: Reading) -> Done {
+    fn respond(&mut self, mut reading: Reading) -> Done {
+        if follower_id(&self.request).is_none() {
+            self.withhold_outdated(&mut reading);
+        }
         if self.call.throttle.as_ref().is_some_and(|throttle| !throttle.admit_fetch(reading.bytes)) {
             return self.respond_throttled();
         }
@@ -581,6 +607,12 @@ fn find(
         led => led,
     }?;
     partition.check_leader_epoch(requested.current_leader_epoch)?;
+    if follower_id(request).is_none() {
+        if requested.last_fetched_epoch > partition.leader_epoch {
+            return Err(ErrorCode::UnknownLeaderEpoch);
+        }
+        broker.check_current(&partition)?;
+    }
     Ok(partition)
 }
 

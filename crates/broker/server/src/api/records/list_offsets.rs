@@ -181,6 +181,9 @@ fn look_up(
         false => broker.partition_by_name(topic, requested.partition_index),
     }?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
+    if !is_follower {
+        broker.check_current(&partition)?;
+    }
     let known_end = if is_follower { Ok(()) } else { partition.check(replica::Replica::check_latest_offset) };
     let end = partition.log.readable_end(up_to);
     let found = partition.offset_without_store(spec)?;

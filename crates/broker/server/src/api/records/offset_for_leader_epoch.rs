@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::Broker;
 use crate::api::{Call, Handle};
+use crate::membership::health;
 use crate::network::Started;
 
 impl Handle for OffsetForLeaderEpochRequest {
@@ -57,6 +58,15 @@ async fn end_of(
 ) -> Result<Option<(i32, i64)>, ErrorCode> {
     let partition = broker.partition_by_name(permitted_topic?, requested.partition)?;
     partition.check_claimed_epoch(requested.current_leader_epoch)?;
+    broker.check_current(&partition)?;
+    if requested.leader_epoch > partition.leader_epoch {
+        // A consumer brings such an epoch from a successor, or from a deleted topic of this name. Only the latter must reset its position.
+        let may_be_current = requested.current_leader_epoch >= 0 && !health::may_be_outdated(&broker.node);
+        if !may_be_current || !matches!(timeout_at(deadline, broker.node.catch_up()).await, Ok(Ok(()))) {
+            return Err(ErrorCode::UnknownLeaderEpoch);
+        }
+        partition.check_still_leads()?;
+    }
     // The download of the manifest continues, and clients try again after this error.
     let end = timeout_at(deadline, broker.reader().end_of_epoch(&partition, requested.leader_epoch)).await;
     end.unwrap_or(Err(ErrorCode::KafkaStorageError))

@@ -145,6 +145,12 @@ impl Target {
     /// Locks records until the response is full or the partition has no more. Skips aborted records only until `deadline`.
     async fn fill(&mut self, broker: &Broker, room: &mut Room, settings: &Settings, deadline: Instant) {
         let Ok(delivery) = self.delivery.clone() else { return };
+        if let Err(error) = broker.check_current(&delivery.partition())
+            && self.ranges.is_empty()
+        {
+            self.delivery = Err(error.into());
+            return;
+        }
         self.was_open |= delivery.next_offset(0, settings).is_some();
         let mut has_more = self.was_open;
         while has_more && !room.is_full() {

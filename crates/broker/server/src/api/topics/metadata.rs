@@ -14,6 +14,7 @@ use protocol::{ErrorCode, Uuid};
 use super::automatic_topics;
 use crate::Broker;
 use crate::api::{Call, ClusterView, Handle, operations};
+use crate::membership::health;
 use crate::network::Started;
 use crate::node::internal_topics::is_internal;
 use crate::security::access::Access;
@@ -90,6 +91,8 @@ fn creates_topics(broker: &Broker, request: &MetadataRequest) -> bool {
 }
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {
+    // If the response names no controller, Yeoul's client asks other brokers.
+    let may_be_outdated = health::may_be_outdated(&broker.node);
     let committed = broker.node.published();
     let (access, creates_topics) = (call.access(broker), creates_topics(broker, request));
     let view =
@@ -101,7 +104,7 @@ fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataR
     MetadataResponse {
         brokers: brokers(broker, call, &committed.image),
         cluster_id: Some(broker.node.cluster_id.clone()),
-        controller_id: view.cluster.controller_id(broker.node.id),
+        controller_id: if may_be_outdated { -1 } else { view.cluster.controller_id(broker.node.id) },
         topics,
         cluster_authorized_operations: operations::on_cluster(
             request.include_cluster_authorized_operations,

@@ -34,6 +34,8 @@ const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 /// A throttled fetcher notices a new rate after this time.
 const RATE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// After this many responses with only errors, a fetcher connects again. An outdated DNS answer can have led it to another broker.
+const REFUSALS_MAX: u32 = 5;
 
 /// New positions. `None` removes the partition from the fetcher.
 pub(super) type FetcherInbox = Inbox<PartitionId, Option<NextFetch>>;
@@ -217,6 +219,7 @@ impl Fetcher {
     async fn fetch(&mut self, mut request: FetchRequest) -> Result<FetchResponse, Failure> {
         self.complete(&mut request)?;
         let connection = match self.connection.take() {
+            Some(refusing) if self.refusals == REFUSALS_MAX => self.connect().await.unwrap_or(refusing),
             Some(connection) => connection,
             None => self.connect().await?,
         };
@@ -253,13 +256,10 @@ impl Fetcher {
         Ok(Connection::open(&address.to_string(), options).await?)
     }
 
-    /// Ends a connection that gives only errors. An outdated DNS answer can have led it to another broker.
     fn count_refusal(&mut self, answers: &[Answered]) {
-        const REFUSALS_MAX: u32 = 5;
         let is_refused = !answers.is_empty() && answers.iter().all(|it| matches!(it.answer, FetchAnswer::Error(_)));
-        self.refusals = if is_refused { self.refusals + 1 } else { 0 };
+        self.refusals = if is_refused { self.refusals % REFUSALS_MAX + 1 } else { 0 };
         if self.refusals == REFUSALS_MAX {
-            (self.connection, self.refusals) = (None, 0);
             self.plan.restart_session();
         }
     }

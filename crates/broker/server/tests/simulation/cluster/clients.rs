@@ -361,7 +361,26 @@ impl Clients {
         for led in response.topics[0].partitions.iter().filter(|partition| partition.error_code == 0) {
             self.history.add_leader(TOPIC, led.partition, epochs[led.partition as usize], broker);
         }
-        Some(())
+        let mut answers = response.topics[0].partitions.iter();
+        let partition = answers.find(|it| it.error_code == ErrorCode::UnknownLeaderEpoch.code())?.partition;
+        self.read_from_former_leader(connections, broker, partition).await
+    }
+
+    /// A reader that has records of the successor, and believes the metadata of the former leader, must not lose its position.
+    async fn read_from_former_leader(
+        &self,
+        connections: &mut Connections<'_>,
+        broker: i32,
+        partition: i32,
+    ) -> Option<()> {
+        let (newest_epoch, _) = self.history.newest_leader(TOPIC, partition);
+        let former_epoch = connections.epoch_of(broker, partition).await.filter(|epoch| *epoch < newest_epoch)?;
+        let mut request = fetch(TOPIC, partition, self.history.end_offset(partition), 0);
+        request.topics[0].partitions[0].current_leader_epoch = former_epoch;
+        request.topics[0].partitions[0].last_fetched_epoch = newest_epoch;
+        let response = connections.request(broker, &request, 12).await?;
+        succeeded("Fetch at a former leader", response.responses[0].partitions[0].error_code)?;
+        panic!("broker {broker} serves a reader of epoch {newest_epoch} in epoch {former_epoch}: partition={partition}")
     }
 }
 

@@ -6,20 +6,20 @@ use host::sim::DiskSpeed;
 use host::threads::uptime;
 use net::Link;
 use protocol::ErrorCode;
-use protocol::messages::ProduceRequest;
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use protocol::messages::{DescribeErasuresRequest, MetadataRequest, ProduceRequest};
 use sim::Process;
 use tokio::time::{sleep, timeout};
 
-use super::clients::create_topic;
-use super::connections::Connections;
+use super::clients::{create_topic, log_start};
+use super::connections::{Connections, Leader};
 use super::disks::quorum_state;
 use super::faults::Fault;
 use super::layout::Layout;
 use super::node::ip;
 use super::{CLIENTS, Cluster, simulate_faults};
 use crate::seeds::seeds;
-use crate::support::produce;
+use crate::support::{fetch, produce};
 use crate::world::now_ms;
 
 /// Each broker is the preferred leader of one partition of this topic.
@@ -57,7 +57,34 @@ async fn write(client: &mut Connections<'_>, broker: i32, partition: i32, acks: 
     Some(response.responses[0].partition_responses[0].error_code.into())
 }
 
+/// Returns whether a broker serves the records that it leads, those that it follows, offsets, and the list of erasures.
+async fn served_reads(client: &mut Connections<'_>, broker: i32) -> Option<[bool; 4]> {
+    let led = client.request(broker, &fetch(TOPIC, broker - 1, 0, 0), 12).await?;
+    let followed = client.request(broker, &fetch(TOPIC, broker % 3, 0, 0), 12).await?;
+    let [led, followed] = [led, followed].map(|response| response.responses[0].partitions[0].error_code == 0);
+    let start = log_start(client, Leader { id: broker, epoch: -1 }, (TOPIC, broker - 1)).await;
+    let erasures = client.request(broker, &DescribeErasuresRequest::default(), 0).await?;
+    Some([led, followed, start.is_some(), erasures.error_code == 0])
+}
+
 impl Cluster<'_> {
+    fn served_reads(&mut self, broker: i32) -> [bool; 4] {
+        self.with_client(async |client| client.retry(async |client| served_reads(client, broker).await).await)
+    }
+
+    fn names_controller(&mut self, broker: i32) -> bool {
+        let ask = async |client: &mut Connections<'_>| client.request(broker, &MetadataRequest::default(), 12).await;
+        self.with_client(async |client| client.retry(ask).await).controller_id >= 0
+    }
+
+    /// Kills all other nodes, and gives the survivor the time to notice that.
+    fn leave_alone(&mut self, survivor: i32) {
+        for id in self.layout.ids().filter(|id| *id != survivor) {
+            self.kill(id as usize - 1, uptime() + 5 * SECOND);
+        }
+        self.run_for(4 * SECOND);
+    }
+
     /// Runs the cluster until a further client has finished.
     fn with_client<T>(&mut self, work: impl AsyncFnOnce(&mut Connections<'_>) -> T) -> T {
         let (clients, network, mut result) = (self.clients, self.network.clone(), None);
@@ -170,14 +197,50 @@ fn a_broker_without_a_vote_finds_the_successor_of_a_silent_controller_in_time() 
 }
 
 #[test]
-fn an_isolated_leader_soon_rejects_writes_that_it_would_lose() {
+fn an_isolated_leader_soon_rejects_writes_and_reads() {
     scenario(Layout::of(1..=3, 1..=3), &[], |cluster| {
         cluster.settle();
         let victim = cluster.controller();
-        cluster.begin(Fault::Isolation, victim as usize - 1, 4 * SECOND);
+        cluster.begin(Fault::Isolation, victim as usize - 1, 5 * SECOND);
         cluster.run_for(Duration::from_millis(3_200));
         let answer = cluster.with_client(async |client| write(client, victim, victim - 1, 1).await);
         assert_eq!(answer, Some(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(cluster.served_reads(victim), [false; 4]);
+        assert!(!cluster.names_controller(victim));
+    });
+}
+
+#[test]
+fn a_resumed_leader_rejects_reads_until_it_has_caught_up() {
+    scenario(Layout::of(1..=3, 1..=3), &[], |cluster| {
+        for is_controller in [true, false] {
+            cluster.settle();
+            let victim = if is_controller { cluster.controller() } else { cluster.other_broker(cluster.controller()) };
+            cluster.begin(Fault::Isolation, victim as usize - 1, 5 * SECOND);
+            cluster.begin(Fault::Pause, victim as usize - 1, 3 * SECOND);
+            cluster.run_for(Duration::from_millis(2_900));
+            assert_eq!(cluster.served_reads(victim), [false; 4]);
+            cluster.run_for(4 * SECOND);
+            cluster.settle();
+            assert_eq!(cluster.served_reads(victim), [true; 4]);
+            assert!(cluster.names_controller(victim));
+        }
+    });
+}
+
+#[test]
+fn the_survivor_of_ended_controllers_serves_reads_and_shows_whether_it_can_have_missed_changes() {
+    scenario(Layout::of(1..=3, 1..=3), &[], |cluster| {
+        for was_paused in [false, true] {
+            cluster.settle();
+            if was_paused {
+                cluster.begin(Fault::Pause, 0, 2 * SECOND);
+            }
+            cluster.leave_alone(1);
+            assert_eq!(cluster.served_reads(1), [true; 4]);
+            assert_eq!(cluster.names_controller(1), !was_paused);
+            cluster.run_for(5 * SECOND);
+        }
     });
 }
 
