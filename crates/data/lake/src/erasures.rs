@@ -79,11 +79,11 @@ fn has_hashes(erasure: &DescribedErasure) -> bool {
 
 /// Returns an erasure with its entries, or for the id zero all erasures without entries. Apache Kafka has none.
 async fn describe(cluster: &mut Cluster, erasure_id: Uuid) -> std::result::Result<Vec<DescribedErasure>, ClientError> {
-    if cluster.any_connection().await?.version::<DescribeErasuresRequest>(0).is_err() {
+    let (broker, _) = cluster.confirmed_metadata(Some(&[])).await?;
+    if broker.version::<DescribeErasuresRequest>(0).is_err() {
         return Ok(Vec::new());
     }
-    let response =
-        cluster.call_any(&DescribeErasuresRequest { erasure_id, include_entries: !erasure_id.is_zero() }).await?;
+    let response = broker.call(&DescribeErasuresRequest { erasure_id, include_entries: !erasure_id.is_zero() }).await?;
     if response.error_code == 0 { Ok(response.erasures) } else { Err(ClientError::refused(response.error_code.into())) }
 }
 

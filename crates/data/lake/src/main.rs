@@ -84,11 +84,10 @@ async fn run(flags: Flags, selection: Selection, cores: usize) -> Result<(), Box
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut stop_signal = async || tokio::select! { _ = terminate.recv() => (), _ = interrupt.recv() => () };
     let options = flags.client_options()?;
-    let lister =
-        Cluster::of(&flags.bootstrap_server, ClientOptions { retry_for: LISTING_TIMEOUT, ..options.clone() }).await?;
-    let private = ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..lister.options().clone() };
-    let private = Cluster::of(&flags.bootstrap_server, private).await?;
-    let cluster = Cluster::of(&flags.bootstrap_server, options).await?;
+    let cluster = Cluster::of(&flags.bootstrap_server, options.clone()).await?;
+    let lister = cluster.with_options(ClientOptions { retry_for: LISTING_TIMEOUT, ..options });
+    let private =
+        lister.with_options(ClientOptions { client_id: REPORT_CLIENT_ID.to_owned(), ..lister.options().clone() });
     let registry = flags.registry(&cluster)?;
     let listener = TcpListener::bind(flags.listen).await;
     let listener = listener

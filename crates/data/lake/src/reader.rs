@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use client::{ClientError, Cluster, OffsetSpec, Partition};
-use protocol::messages::FetchRequest;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::{FetchRequest, MetadataResponse};
 use protocol::{ErrorCode, Uuid};
 
 use crate::error::{LakeError, Result};
@@ -51,6 +51,16 @@ impl Reader {
 
     async fn refresh(&mut self) -> Result<()> {
         let response = self.cluster.metadata(Some(std::slice::from_ref(&self.topic.name)), false).await?;
+        self.adopt(&response).await
+    }
+
+    /// Like `refresh`, but fails unless the broker is in contact with its cluster.
+    async fn confirm_leaders(&mut self) -> Result<()> {
+        let (_, response) = self.cluster.confirmed_metadata(Some(std::slice::from_ref(&self.topic.name))).await?;
+        self.adopt(&response).await
+    }
+
+    async fn adopt(&mut self, response: &MetadataResponse) -> Result<()> {
         let found = response.topics.first().ok_or(ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
         check(found.error_code)?;
         if found.topic_id != self.topic.id {
@@ -62,7 +72,7 @@ impl Reader {
 
     /// Returns the last stable offset of each partition.
     pub async fn ends(&mut self) -> Result<Offsets> {
-        self.refresh().await?;
+        self.confirm_leaders().await?;
         self.list_offsets(self.partitions.iter().map(|it| it.partition).collect(), OffsetSpec::Latest).await
     }
 
@@ -106,7 +116,7 @@ impl Reader {
         check(response.error_code)?;
         let mut result = Ok(());
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-            result = result.and(self.on_partition(data, cursor).await);
+            result = result.and(self.on_partition(data, partitions, cursor).await);
         }
         if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
             tokio::time::sleep(Duration::from_millis(throttle_ms)).await;
@@ -133,9 +143,12 @@ impl Reader {
         }
     }
 
-    async fn on_partition(&mut self, data: PartitionData, cursor: &mut Cursor) -> Result<()> {
-        let partition = data.partition_index;
-        if data.error_code != ErrorCode::OffsetOutOfRange.code() {
+    async fn on_partition(&mut self, data: PartitionData, asked: &[Partition], cursor: &mut Cursor) -> Result<()> {
+        let (partition, error) = (data.partition_index, ErrorCode::from(data.error_code));
+        let position = cursor.position(partition);
+        let epoch_in = |all: &[Partition]| all.iter().find(|it| it.partition == partition).map(|it| it.leader_epoch);
+        let has_newer_epoch = error == ErrorCode::UnknownLeaderEpoch && Some(position.epoch) > epoch_in(asked);
+        if error != ErrorCode::OffsetOutOfRange && !has_newer_epoch {
             check(data.error_code)?;
             return cursor.add(data);
         }
@@ -143,6 +156,14 @@ impl Reader {
         let end = self.list_offsets(vec![partition], OffsetSpec::Latest).await?;
         let range = start.get(&partition).zip(end.get(&partition));
         let (start, end) = range.ok_or(ClientError::refused(ErrorCode::UnknownTopicOrPartition))?;
+        if has_newer_epoch || position.offset >= *start {
+            // Either the broker is a former leader, or the cluster has lost records. Only the latter may move the position back.
+            self.cluster.know_leader_epoch(&self.topic.name, partition, position.epoch);
+            self.confirm_leaders().await?;
+            if epoch_in(&self.partitions) != epoch_in(asked) {
+                return Err(ClientError::refused(ErrorCode::FencedLeaderEpoch).into());
+            }
+        }
         cursor.reset(partition, *start, *end)
     }
 }

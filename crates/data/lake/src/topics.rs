@@ -168,14 +168,15 @@ impl Supervisor {
 
     /// Returns the id of the cluster, and its selected topics.
     async fn find(&mut self, problems: &mut Vec<String>) -> Result<(String, Vec<(Topic, Settings)>), ClientError> {
-        let metadata = self.cluster.metadata(None, false).await?;
+        // An old topic id would fill a table again, and old settings could delete its rows.
+        let (broker, metadata) = self.cluster.confirmed_metadata(None).await?;
         let cluster_id = metadata.cluster_id.unwrap_or_default();
         let exists = |code: i16| code != ErrorCode::UnknownTopicOrPartition.code();
         let listed = metadata.topics.into_iter().filter(|topic| !topic.is_internal && exists(topic.error_code));
         let mut ids: BTreeMap<_, _> = listed.filter_map(|topic| Some((topic.name?, topic.topic_id))).collect();
         ids.retain(|name, _| self.selection.admits(name));
         let mut found = Vec::new();
-        for result in self.cluster.call_any(&settings_request(ids.keys())).await?.results {
+        for result in broker.call(&settings_request(ids.keys())).await?.results {
             let Some(id) = ids.remove(&result.resource_name) else { continue };
             let running =
                 || self.workers.get(&result.resource_name).map(|handle| handle.control.borrow().settings.clone());
