@@ -51,10 +51,11 @@ def advertised(home):
         server.said(f"advertised.listeners={socket.gethostname()}:9092")
 
 
-def both_families(home):
-    """A listener without a host must accept IPv4 and IPv6, because the pods of some Kubernetes clusters have only IPv6."""
-    listeners = "listeners=PLAINTEXT://:9092,CONTROLLER://127.0.0.1:9093"
-    with Server(home / "families", "--override", listeners, "--override", "yeoul.http.listener=:29092") as server:
+def both_families(home, wildcard):
+    """A listener on all interfaces must accept IPv4 and IPv6, because the pods of some Kubernetes clusters have only IPv6."""
+    listeners = f"listeners=PLAINTEXT://{wildcard}:9092,CONTROLLER://127.0.0.1:9093"
+    others = ["--override", f"yeoul.http.listener={wildcard}:29092", "--override", "advertised.listeners=PLAINTEXT://:9092"]
+    with Server(home / f"families{wildcard}", "--override", listeners, *others) as server:
         server.said("client can connect to")
         for host in ("127.0.0.1", "::1"):
             for port in (server.port, server.other_port):
@@ -129,7 +130,8 @@ def after_a_kill(home):
 def run_all(suite, home):
     """Runs all checks."""
     suite.step("the advertised address", advertised, home)
-    suite.step("a listener without a host accepts IPv4 and IPv6", both_families, home)
+    suite.step("a listener without a host accepts IPv4 and IPv6", both_families, home, "")
+    suite.step("a listener on 0.0.0.0 accepts IPv4 and IPv6", both_families, home, "0.0.0.0")
     suite.step("`yeoul status` tries the advertised address", unreachable, home)
     suite.step("settings in environment variables", variables, home)
     suite.step("one listener for containers and one for the host", two_listeners, home)

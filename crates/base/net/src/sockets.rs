@@ -58,7 +58,7 @@ impl Sockets for TcpSockets {
     }
 }
 
-/// Binds a TCP listener. An empty host selects all interfaces, with IPv4 and IPv6.
+/// Binds a TCP listener. As in Java, an empty host and `0.0.0.0` select all interfaces, with IPv4 and IPv6.
 ///
 /// # Errors
 /// If the host has no address on this machine, or the port is not available.
@@ -73,7 +73,7 @@ pub async fn listen(host: &str, port: u16, options: SocketOptions) -> io::Result
 }
 
 async fn listener_socket(host: &str, port: u16) -> io::Result<(TcpSocket, SocketAddr)> {
-    if host.is_empty() {
+    if matches!(host, "" | "0.0.0.0") {
         // A kernel can lack IPv6.
         return Ok(match TcpSocket::new_v6() {
             Ok(socket) if set_ipv6_v6only(&socket, false).is_ok() => (socket, (Ipv6Addr::UNSPECIFIED, port).into()),

@@ -104,9 +104,9 @@ async fn bind(config: &BrokerConfig, host: &str, port: u16) -> Result<Option<Tcp
     }
 }
 
-/// An empty host means all interfaces.
+/// An empty host and `0.0.0.0` mean all interfaces.
 pub(super) async fn bind_address(host: &str, port: u16) -> std::io::Result<TcpListener> {
-    if host.is_empty() {
+    if matches!(host, "" | "0.0.0.0") {
         return net::listen(host, port, net::SocketOptions { backlog: 1024, ..net::SocketOptions::default() }).await;
     }
     TcpListener::bind((host, port)).await
