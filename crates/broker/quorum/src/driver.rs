@@ -99,7 +99,7 @@ impl Driver {
             is_persisting: false,
             applied: loaded.applied,
             publisher: Publisher::new(listener),
-            snapshot_rules: SnapshotRules::new(settings, loaded.bytes_since_snapshot, host.clock.now_ms()),
+            snapshot_rules: loaded.snapshot_rules,
             is_writing_snapshot: false,
             active_epoch: None,
             bootstrap,
@@ -138,7 +138,9 @@ impl Driver {
         self.run_until(|driver| driver.shared.pending.lock().is_closed(), None).await?;
         let has_finished = |driver: &Driver| !driver.machine.is_leader() || driver.is_everything_applied();
         if self.is_only_voter() {
-            return self.run_until(has_finished, None).await;
+            self.run_until(has_finished, None).await?;
+            self.snapshot_rules.make_due();
+            return self.run_until(|driver| !driver.is_writing_snapshot, None).await;
         }
         self.run_until(has_finished, Some(self.shared.settings.request_timeout_ms)).await?;
         if self.machine.is_leader() {
@@ -172,15 +174,16 @@ impl Driver {
             self.publish_voters();
             self.publish_leadership();
             self.finish_catching_up();
+            self.write_snapshot_if_due();
             if !self.append_next_changes() {
                 return Ok(());
             }
         }
     }
 
-    /// Waits for an event, a message, new changes, or the next timeout. A single voter has no timeouts.
+    /// Waits for an event, a message, new changes, or the next timeout. An idle single voter has no timeouts.
     async fn wait(&mut self, deadline_ms: Option<u64>) -> Result<(), QuorumError> {
-        let tick_ms = self.machine.next_tick_ms().into_iter().chain(deadline_ms).min();
+        let tick_ms = self.machine.next_tick_ms().into_iter().chain(deadline_ms).chain(self.next_snapshot_ms()).min();
         let until_tick = Duration::from_millis(tick_ms.unwrap_or(0).saturating_sub(self.uptime_ms()));
         tokio::select! {
             biased;

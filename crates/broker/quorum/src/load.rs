@@ -15,6 +15,7 @@ use storage::files::{names, remove_if_there};
 use storage::{Log, LogDir, StorageError};
 
 use crate::applied::{Applied, Unusable, apply, read_batches};
+use crate::snapshots::SnapshotRules;
 use crate::voters::{describe_batch, is_only_voter, voter_set};
 use crate::{QuorumError, QuorumSettings, election, log_writer};
 
@@ -28,8 +29,8 @@ pub(crate) struct Loaded {
     pub(crate) former_voters: Vec<i32>,
     /// The first records of the cluster, if it may be new.
     pub(crate) formatted: Vec<MetadataRecord>,
-    /// Size of the applied batches after the snapshot.
-    pub(crate) bytes_since_snapshot: u64,
+    /// They have counted the applied batches after the snapshot.
+    pub(crate) snapshot_rules: SnapshotRules,
 }
 
 impl Loaded {
@@ -47,7 +48,7 @@ pub(crate) fn load(
     settings: &QuorumSettings,
 ) -> Result<Loaded, QuorumError> {
     let (disk, dir) = (&*host.disk, log.dir());
-    let found = find_snapshot(disk, dir)?;
+    let mut found = find_snapshot(disk, dir)?;
     let voters = found.content.voters.as_ref().map(voter_set);
     // A blank node has only a part of the log, in which it may be the only voter.
     let is_blank = election::is_blank(disk, dir)?;
@@ -77,11 +78,20 @@ pub(crate) fn load(
     let file = election::load(disk, dir, is_only_voter)?;
     shape.election = election::state(file.as_ref(), is_blank);
     let former_voters = election::former_voters(file, is_blank);
-    for path in &found.unreadable {
+    let mut snapshot_rules = SnapshotRules::new(settings, bytes_since_snapshot);
+    if is_only_voter {
+        found.check_older(disk, dir, start);
+        shape.snapshots.clone_from(&found.ids);
+        let has_single_copy = start > 0 && found.ids.len() < 2;
+        if has_single_copy || !found.unusable.is_empty() {
+            snapshot_rules.make_due();
+        }
+    }
+    for path in &found.unusable {
         remove_if_there(disk, path)?;
     }
     let formatted = if applied.is_empty() { formatted_records(disk, log_dir.path(), found)? } else { Vec::new() };
-    Ok(Loaded { applied, log: shape, former_voters, formatted, bytes_since_snapshot })
+    Ok(Loaded { applied, log: shape, former_voters, formatted, snapshot_rules })
 }
 
 /// Whether a crash interrupted the installation of a fetched snapshot. Any other snapshot is a prefix of the log.
@@ -137,8 +147,19 @@ struct Found {
     content: Snapshot,
     /// This snapshot and the older ones, ascending.
     ids: Vec<OffsetAndEpoch>,
-    /// Newer snapshots that cannot be read. They are of no use once the records after this one have been read.
-    unreadable: Vec<PathBuf>,
+    /// Snapshots to remove once the records after this one have been read.
+    unusable: Vec<PathBuf>,
+}
+
+impl Found {
+    /// Finds the older snapshots that are no second copy, because they are damaged or the log does not continue them.
+    fn check_older(&mut self, disk: &dyn Disk, dir: &Path, log_start: i64) {
+        let path = |id: OffsetAndEpoch| dir.join(names::of_snapshot(id.offset, id.epoch));
+        let warn = |error: &_| tracing::warn!(%error, "removing a damaged older metadata snapshot. Check the disk");
+        let is_usable =
+            |id: OffsetAndEpoch| id.offset >= log_start && snapshot::load(disk, &path(id)).inspect_err(warn).is_ok();
+        self.unusable.extend(self.ids.extract_if(.., |id| *id != self.id && !is_usable(*id)).map(path));
+    }
 }
 
 /// Finds the newest valid snapshot. Removes unfinished snapshots and snapshots that are marked for deletion.
@@ -157,7 +178,7 @@ fn find_snapshot(disk: &dyn Disk, dir: &Path) -> Result<Found, QuorumError> {
             Err(error) => {
                 tracing::error!(%error, "ignoring a damaged metadata snapshot; trying an older one");
                 // The log does not contain the records from formatting.
-                found.unreadable.extend(Some(path).filter(|_| id.offset > 0));
+                found.unusable.extend(Some(path).filter(|_| id.offset > 0));
             }
         }
         found.ids.pop();

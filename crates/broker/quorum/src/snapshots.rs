@@ -19,46 +19,65 @@ use crate::shared::Shared;
 use crate::voters::voter_set;
 use crate::{CommittedImage, QuorumError, QuorumSettings, log_writer};
 
-/// Decides when the next snapshot is due.
+/// The longest time for which the only voter has a change in its log alone. Also the pause after a failed snapshot.
+const SINGLE_COPY_MS: u64 = 30_000;
+const HOUR_MS: i64 = 60 * 60 * 1000;
+
+/// Decides when the next snapshot is due. Times are uptimes.
 #[derive(Debug)]
 pub(crate) struct SnapshotRules {
     bytes_max: u64,
-    interval_ms: i64,
+    interval_ms: Option<u64>,
     /// Size of the batches since the last snapshot.
     bytes: u64,
-    /// The time of the last snapshot, or of the start.
-    since_ms: i64,
+    /// The time of the first change that no snapshot contains.
+    changed_ms: Option<u64>,
 }
 
 impl SnapshotRules {
     /// `bytes` is the size of the batches after the last snapshot.
-    pub(crate) fn new(settings: &QuorumSettings, bytes: u64, now_ms: i64) -> SnapshotRules {
-        let QuorumSettings { snapshot_bytes, snapshot_interval_ms, .. } = *settings;
-        SnapshotRules { bytes_max: snapshot_bytes, interval_ms: snapshot_interval_ms, bytes, since_ms: now_ms }
+    pub(crate) fn new(settings: &QuorumSettings, bytes: u64) -> SnapshotRules {
+        let interval_ms = u64::try_from(settings.snapshot_interval_ms).ok().filter(|ms| *ms > 0);
+        SnapshotRules { bytes_max: settings.snapshot_bytes, interval_ms, bytes, changed_ms: None }
     }
 
     /// Counts an applied batch.
-    pub(crate) fn applied(&mut self, bytes: u64) {
+    pub(crate) fn applied(&mut self, bytes: u64, now_ms: u64) {
         self.bytes += bytes;
+        self.changed_ms.get_or_insert(now_ms);
     }
 
     /// Makes a snapshot due if a feature has a lower level than before. An older release cannot replay the record with the higher level.
     pub(crate) fn compare_features(&mut self, before: &Features, after: &Features) {
         if before.iter().any(|(name, level)| after.level(name) < level) {
-            self.bytes = self.bytes.max(self.bytes_max);
+            self.make_due();
         }
     }
 
-    /// Reports that a snapshot is being written.
-    pub(crate) fn taken(&mut self, now_ms: i64) {
-        self.bytes = 0;
-        self.since_ms = now_ms;
+    /// Makes a snapshot due as soon as there is a change.
+    pub(crate) fn make_due(&mut self) {
+        self.bytes = self.bytes.max(self.bytes_max);
     }
 
-    /// Whether a snapshot is due: after enough bytes, or after enough time if there are new records.
-    pub(crate) fn is_due(&self, now_ms: i64) -> bool {
-        let late = self.interval_ms > 0 && now_ms.saturating_sub(self.since_ms) >= self.interval_ms;
-        self.bytes > 0 && (self.bytes >= self.bytes_max || late)
+    /// Reports that a snapshot is being written.
+    pub(crate) fn taken(&mut self) {
+        self.bytes = 0;
+        self.changed_ms = None;
+    }
+
+    /// Reports that this snapshot has failed.
+    pub(crate) fn failed(&mut self, now_ms: u64) {
+        self.changed_ms = Some(now_ms + SINGLE_COPY_MS);
+    }
+
+    /// Returns the time of the next snapshot: 0 after enough bytes, and `None` without a change.
+    pub(crate) fn due_ms(&self, is_only_voter: bool) -> Option<u64> {
+        let changed_ms = self.changed_ms?;
+        if self.bytes >= self.bytes_max {
+            return Some(0);
+        }
+        let delay_ms = self.interval_ms.into_iter().chain(is_only_voter.then_some(SINGLE_COPY_MS)).min()?;
+        Some(changed_ms + delay_ms)
     }
 }
 
@@ -72,6 +91,8 @@ pub(crate) struct NewSnapshot {
     pub(crate) last_timestamp_ms: i64,
     /// Whether all earlier records and snapshots expire at once.
     pub(crate) replaces_history: bool,
+    /// The only voter keeps the previous snapshot and the log after it, as the second copy of this snapshot.
+    pub(crate) is_of_only_voter: bool,
 }
 
 /// Writes a snapshot, and removes expired ones. A failure is harmless, because the log still contains all records. The previous snapshot
@@ -94,7 +115,7 @@ fn write(shared: &Shared, new: &NewSnapshot) -> Result<(), QuorumError> {
     }
     let path = path_of(shared, new.id);
     snapshot::store(&*shared.host.disk, &path, &writer.finish())?;
-    tracing::info!(path = %path.display(), "wrote a metadata snapshot");
+    tracing::debug!(path = %path.display(), "wrote a metadata snapshot");
     Ok(())
 }
 
@@ -161,11 +182,17 @@ struct SnapshotFile {
 /// start. Failed removals are retried later.
 fn expire(shared: &Shared, new: &NewSnapshot) -> Option<OffsetAndEpoch> {
     let snapshots = list(shared);
+    let count_max = snapshots.len().saturating_sub(if new.is_of_only_voter { 2 } else { 1 });
     let count = match new.replaces_history {
         true => snapshots.partition_point(|old| old.end_offset < new.id.offset),
-        false => expired(&snapshots, shared.log.size_bytes(), shared.host.clock.now_ms(), &shared.settings),
+        false => {
+            expired(&snapshots, shared.log.size_bytes(), shared.host.clock.now_ms(), &shared.settings).min(count_max)
+        }
     };
     snapshots[..count].iter().for_each(|old| remove(shared, old));
+    if new.is_of_only_voter && count == 0 {
+        superseded(&snapshots, shared.log.log_start_offset()).inspect(|old| remove(shared, old));
+    }
     let oldest = snapshots.get(count).filter(|_| count > 0 || new.replaces_history)?;
     let advanced = shared.log.advance_log_start(oldest.end_offset);
     advanced.inspect_err(|error| tracing::warn!(%error, "cannot remove the old part of the metadata log")).ok()?;
@@ -191,6 +218,12 @@ fn expired(snapshots: &[SnapshotFile], log_bytes: u64, now_ms: i64, settings: &Q
         too_large || too_old
     };
     candidates.iter().take_while(is_expired).count()
+}
+
+/// Returns the snapshot before the newest two, unless the log starts there or it is the last of its hour. These let the log expire in steps.
+fn superseded(snapshots: &[SnapshotFile], log_start: i64) -> Option<&SnapshotFile> {
+    let [.., old, next, _] = snapshots else { return None };
+    (old.end_offset > log_start && old.written_ms / HOUR_MS == next.written_ms / HOUR_MS).then_some(old)
 }
 
 /// Lists all snapshots, the oldest first.
@@ -233,16 +266,16 @@ mod tests {
 
     #[test]
     fn a_snapshot_is_due_after_enough_bytes_or_enough_time_with_new_records() {
-        let mut rules = SnapshotRules::new(&settings(), 900, 0);
-        assert!(!rules.is_due(59_999));
-        assert!(rules.is_due(60_000));
-        rules.applied(100);
-        assert!(rules.is_due(1));
-        rules.taken(70_000);
-        assert!(!rules.is_due(500_000), "nothing is new");
-        rules.applied(1);
-        assert!(!rules.is_due(129_999));
-        assert!(rules.is_due(130_000));
+        let mut rules = SnapshotRules::new(&settings(), 900);
+        rules.applied(1, 5);
+        rules.applied(1, 9);
+        assert_eq!([false, true].map(|is_only_voter| rules.due_ms(is_only_voter)), [Some(60_005), Some(30_005)]);
+        rules.applied(98, 10);
+        assert_eq!(rules.due_ms(false), Some(0));
+        rules.taken();
+        assert_eq!(rules.due_ms(true), None, "nothing is new");
+        rules.failed(20);
+        assert_eq!(rules.due_ms(true), Some(60_020));
     }
 
     #[test]

@@ -22,7 +22,7 @@ impl Driver {
         if size == 0 {
             return Ok(());
         }
-        self.snapshot_rules.applied(size);
+        self.snapshot_rules.applied(size, self.uptime_ms());
         let previous = self.shared.image.load_full();
         let image = self.store_image();
         self.snapshot_rules.compare_features(&previous.image.features, &image.image.features);
@@ -35,7 +35,6 @@ impl Driver {
             pending.committed();
             pending.share_memory_with(&self.applied.loader);
         }
-        self.write_snapshot_if_due(image);
         Ok(())
     }
 
@@ -68,17 +67,22 @@ impl Driver {
         }
     }
 
-    /// Writes a snapshot in the background. During a transaction, the image does not contain all records. An empty snapshot would replace the
-    /// records from formatting.
-    fn write_snapshot_if_due(&mut self, image: Arc<CommittedImage>) {
-        let now_ms = self.shared.host.clock.now_ms();
-        let can_write = !self.is_writing_snapshot && !self.applied.loader.in_transaction();
-        if !can_write || !self.snapshot_rules.is_due(now_ms) || self.applied.is_empty() {
+    /// Returns the uptime of the next snapshot. During a transaction, the image does not contain all records. An empty snapshot would
+    /// replace the records from formatting. After a snapshot, a start would not see that a dropped feature has left records.
+    pub(super) fn next_snapshot_ms(&self) -> Option<u64> {
+        let due_ms = self.snapshot_rules.due_ms(self.is_only_voter())?;
+        let is_complete = !self.applied.loader.in_transaction() && !self.applied.is_empty();
+        (is_complete && !self.is_writing_snapshot && !self.applied.has_dropped_feature).then_some(due_ms)
+    }
+
+    /// Writes a snapshot in the background.
+    pub(super) fn write_snapshot_if_due(&mut self) {
+        if self.next_snapshot_ms().is_none_or(|due_ms| self.uptime_ms() < due_ms) {
             return;
         }
-        self.snapshot_rules.taken(now_ms);
+        self.snapshot_rules.taken();
         self.is_writing_snapshot = true;
-        let (shared, new) = (self.shared.clone(), self.new_snapshot(image, false));
+        let (shared, new) = (self.shared.clone(), self.new_snapshot(self.shared.image.load_full(), false));
         let written = spawn_blocking(move || snapshots::create(&shared, &new));
         self.events.send_later(async move { Some(Event::SnapshotWritten(written.await.ok().flatten())) });
     }
@@ -93,7 +97,7 @@ impl Driver {
         let (shared, new) = (self.shared.clone(), self.new_snapshot(image.clone(), true));
         if let Ok(Some(written)) = spawn_blocking(move || snapshots::create(&shared, &new)).await {
             self.applied.has_dropped_feature = written.log_start.is_none();
-            self.snapshot_rules.taken(self.shared.host.clock.now_ms());
+            self.snapshot_rules.taken();
             self.report_snapshot(written);
         }
     }
@@ -101,12 +105,23 @@ impl Driver {
     fn new_snapshot(&self, image: Arc<CommittedImage>, replaces_history: bool) -> NewSnapshot {
         let (id, voters) = self.machine.snapshot_at(image.offset);
         let last_timestamp_ms = self.applied.last_timestamp_ms;
-        NewSnapshot { id, voters: voters.map(voters_record), image, last_timestamp_ms, replaces_history }
+        let is_of_only_voter = self.is_only_voter();
+        NewSnapshot {
+            id,
+            voters: voters.map(voters_record),
+            image,
+            last_timestamp_ms,
+            replaces_history,
+            is_of_only_voter,
+        }
     }
 
     pub(super) fn snapshot_written(&mut self, written: Option<WrittenSnapshot>) {
         self.is_writing_snapshot = false;
-        written.into_iter().for_each(|written| self.report_snapshot(written));
+        match written {
+            Some(written) => self.report_snapshot(written),
+            None => self.snapshot_rules.failed(self.uptime_ms()),
+        }
     }
 
     fn report_snapshot(&mut self, written: WrittenSnapshot) {

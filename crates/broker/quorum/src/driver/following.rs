@@ -68,7 +68,7 @@ impl Driver {
         let installed = self.shared.write_when_possible(move |shared| snapshots::install(shared, id, &content, epoch));
         let (applied, voters) = installed.await?;
         self.applied = applied;
-        self.snapshot_rules.taken(self.shared.host.clock.now_ms());
+        self.snapshot_rules.taken();
         self.input(Input::SnapshotInstalled(id, voters));
         self.publisher.replace(&self.store_image());
         Ok(())

@@ -9,7 +9,7 @@ use quorum::{QuorumSettings, VoterSet, format};
 use crate::support;
 use crate::support::{DIR, Node, batches, formatting, has_topic, host, standalone, start_with};
 
-/// Settings with frequent snapshots, of which only the newest is kept.
+/// Settings with frequent snapshots, of which only the newest two are kept.
 fn busy(settings: QuorumSettings) -> QuorumSettings {
     QuorumSettings { snapshot_bytes: 300, retention_bytes: 1, voters: vec![support::voter()], ..settings }
 }

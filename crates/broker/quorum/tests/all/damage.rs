@@ -1,9 +1,9 @@
 //! Damage of the metadata log: records, offsets and epochs of batches, `quorum-state`, and a log that ends too early.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use host::sim::SimDisk;
+use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, File, OpenMode};
 use quorum::QuorumError;
 use storage::files::load_whole;
@@ -12,17 +12,26 @@ use storage::{LogDir, LogDirOptions, StorageError};
 
 use crate::support::{DIR, batches, fresh, has_topic, host, small_options, start};
 
+const FOLDER: &str = "/data/__cluster_metadata-0/";
+const SECTOR_BYTES: u64 = 512;
 const SEGMENT: &str = "/data/__cluster_metadata-0/00000000000000000000.log";
 const STATE: &str = "/data/__cluster_metadata-0/quorum-state";
 /// The position of the epoch in a batch.
 const EPOCH_AT: u64 = 12;
 
-/// The disk of a node that has created the topics a, b and c.
+/// The disk of a node that has created the topics a, b and c. No snapshot has them.
 struct Stopped {
     disk: SimDisk,
     segment: Arc<dyn File>,
     /// The position of each topic's batch.
     positions: Vec<u64>,
+}
+
+fn snapshots(disk: &SimDisk) -> Vec<PathBuf> {
+    let mut files = disk.files(FOLDER);
+    files.retain(|path| path.extension().is_some_and(|it| it == "checkpoint"));
+    files.sort();
+    files
 }
 
 async fn stopped() -> Stopped {
@@ -33,6 +42,7 @@ async fn stopped() -> Stopped {
         node.create_topic(name).await.expect("the disk works");
     }
     node.stop().await;
+    disk.remove_file(&snapshots(&disk)[0]).expect("the stop has written a snapshot");
     let segment = disk.open(Path::new(SEGMENT), OpenMode::Existing).expect("the log has a segment");
     Stopped { disk, segment, positions }
 }
@@ -108,4 +118,72 @@ async fn a_log_without_its_last_batches_prevents_each_start_until_the_operator_a
     LogDir::open(host(&disk, 4), Path::new(DIR), accepting).unwrap().0.close().unwrap();
     let image = start(host(&disk, 5)).await.unwrap().quorum.image();
     assert_eq!(["a", "b"].map(|name| has_topic(&image.image, name)), [true, false]);
+}
+
+/// Returns the disk of a single node after three runs, and its topics. The last run ends with a stop or with a power failure.
+async fn used(is_clean: bool) -> (SimDisk, Vec<String>) {
+    let (disk, names) = (SimDisk::new(), Vec::from_iter((0..15).map(|n| format!("{n:-<200}"))));
+    for (seed, names) in (1..).zip(names.chunks(5)) {
+        let node = fresh(&host(&disk, seed)).await;
+        for name in names {
+            node.create_topic(name).await.expect("the disk works");
+        }
+        if is_clean || seed < 3 { node.stop().await } else { disk.lose_power(&SeededRandom::new(seed)) }
+    }
+    (disk, names)
+}
+
+fn damage_sector(disk: &SimDisk, path: &Path, position: u64, byte: u8) {
+    let file = disk.open(path, OpenMode::Existing).expect("the file exists");
+    let len = file.len().expect("the disk works").saturating_sub(position).min(SECTOR_BYTES);
+    file.write_all_at(&vec![byte; len as usize], position).and_then(|()| file.sync_data()).expect("the disk works");
+}
+
+/// Starts and stops the node. It must have all topics, and a whole log.
+async fn check_survives(disk: &SimDisk, names: &[String], case: &str) {
+    let node = start(host(disk, 9)).await.unwrap_or_else(|error| panic!("{case}: {error}"));
+    assert!(names.iter().all(|name| has_topic(&node.quorum.image().image, name)), "{case}");
+    assert!(!batches(node.quorum.log()).is_empty() && node.quorum.oldest_state().is_ok(), "{case}");
+    node.stop().await;
+}
+
+#[sim::test]
+async fn a_single_node_survives_any_damaged_sector_and_then_has_two_copies_again() {
+    for (is_clean, byte) in [(true, 0), (true, 0xa5), (false, 0)] {
+        let (model, _) = used(is_clean).await;
+        for path in model.files(FOLDER) {
+            let len = load_whole(&model, &path).unwrap().unwrap().iter().rposition(|byte| *byte != 0).unwrap_or(0);
+            let step = if path == Path::new(SEGMENT) { SECTOR_BYTES } else { 4 * SECTOR_BYTES };
+            for position in (0..len as u64).step_by(step as usize) {
+                let case = format!("{byte} at {position} of {}, clean: {is_clean}", path.display());
+                let (disk, names) = used(is_clean).await;
+                damage_sector(&disk, &path, position, byte);
+                check_survives(&disk, &names, &case).await;
+                damage_sector(&disk, &snapshots(&disk).pop().unwrap(), 0, byte);
+                check_survives(&disk, &names, &case).await;
+            }
+        }
+    }
+}
+
+#[sim::test]
+async fn a_power_failure_during_the_removal_of_damaged_records_loses_nothing() {
+    for changes in 0..40 {
+        let (disk, names) = used(true).await;
+        damage_sector(&disk, Path::new(SEGMENT), 2 * SECTOR_BYTES, 0);
+        disk.cut_power_after(changes, 100);
+        let _interrupted = LogDir::open(host(&disk, 4), Path::new(DIR), small_options());
+        disk.lose_power(&SeededRandom::new(changes));
+        check_survives(&disk, &names, &format!("after {changes} changes")).await;
+    }
+}
+
+#[sim::test]
+async fn a_damaged_log_stays_unchanged_if_its_snapshot_is_damaged_too() {
+    let (disk, _) = used(true).await;
+    snapshots(&disk).iter().for_each(|path| damage_sector(&disk, path, 0, 0));
+    damage_sector(&disk, Path::new(SEGMENT), 2 * SECTOR_BYTES, 0);
+    let before = load_whole(&disk, Path::new(SEGMENT)).unwrap();
+    assert!(start(host(&disk, 4)).await.is_err());
+    assert_eq!(load_whole(&disk, Path::new(SEGMENT)).unwrap(), before);
 }

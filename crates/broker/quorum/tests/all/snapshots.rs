@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::sim::{ManualClock, SeededRandom, SimDisk};
+use host::sim::{ScheduleClock, SimDisk};
 use host::{Host, OpenMode};
 use metadata::Image;
 use protocol::messages::{ErasureRecord, FeatureLevelRecord, MetadataRecord};
@@ -90,17 +90,21 @@ async fn a_snapshot_contains_the_records_of_the_image() {
 }
 
 #[sim::test]
-async fn a_snapshot_is_also_written_after_enough_time() {
+async fn the_only_voter_writes_a_snapshot_within_a_minute_keeps_two_and_is_then_idle() {
     let disk = SimDisk::new();
-    let clock = Arc::new(ManualClock::new(1_700_000_000_000));
-    let host = Host { disk: Arc::new(disk.process()), clock: clock.clone(), random: Arc::new(SeededRandom::new(1)) };
+    let host = Host { clock: Arc::new(ScheduleClock { started_ms: 1_700_000_000_000 }), ..host(&disk, 1) };
     let node = fresh(&host).await;
-    for n in 0..10 {
-        node.create_topic(&format!("early-{n}")).await.expect("a working disk");
+    let mut ends = Vec::new();
+    for n in 0..4 {
+        ends.push((node.create_topic(&format!("topic-{n}")).await.expect("a working disk").offset, 1));
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        assert_eq!(snapshots(&host), ends[ends.len().saturating_sub(2)..]);
     }
-    assert_eq!(snapshots(&host), []);
-    clock.advance(Duration::from_secs(60 * 60));
-    until_snapshot(&host, &node, "late").await;
+    assert_eq!(node.quorum.log().log_start_offset(), 0, "the history of changes stays");
+    let writes = disk.hold_writes(".checkpoint");
+    tokio::time::sleep(Duration::from_secs(120)).await;
+    assert!(!writes.is_reached());
+    drop(writes);
     node.stop().await;
 }
 
@@ -152,12 +156,14 @@ async fn old_snapshots_expire_and_the_log_starts_at_the_end_of_the_oldest_remain
         node.stop().await;
     }
     let left = snapshots(&host);
-    assert_eq!(left.len(), 1);
+    assert_eq!(left.len(), 2);
     let node = start(host.clone()).await.expect("a working disk");
     assert_eq!(node.quorum.log().log_start_offset(), left[0].0);
     assert!((0..3).all(|round| has_topic(&node.quorum.image().image, &format!("topic-{round}-0"))));
     node.stop().await;
-    host.disk.remove_file(&Path::new(METADATA).join(names::of_snapshot(left[0].0, left[0].1))).expect("a working disk");
+    for (offset, epoch) in snapshots(&host) {
+        host.disk.remove_file(&Path::new(METADATA).join(names::of_snapshot(offset, epoch))).expect("a working disk");
+    }
     let refused = start(host).await;
     assert!(matches!(refused, Err(QuorumError::Gap { snapshot: 0, .. })));
 }
@@ -167,12 +173,13 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_quorum() {
     let disk = SimDisk::new();
     let host = host(&disk, 1);
     fresh(&host).await.stop().await;
+    let before = snapshots(&host);
     disk.fail_writes(".checkpoint", std::io::ErrorKind::StorageFull);
     let node = start_often(&host).await;
     for n in 0..20 {
         node.create_topic(&format!("topic-{n}")).await.expect("free space in the journal");
     }
-    assert_eq!(snapshots(&host), []);
+    assert_eq!(snapshots(&host), before);
     disk.heal();
     until_snapshot(&host, &node, "later").await;
     node.stop().await;

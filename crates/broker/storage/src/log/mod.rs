@@ -21,6 +21,7 @@ mod holes;
 mod late_retry;
 mod leadership;
 mod lookup;
+mod metadata_damage;
 mod offsets;
 mod open;
 mod patch;

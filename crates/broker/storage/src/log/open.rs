@@ -101,7 +101,7 @@ impl LogFiles {
     }
 
     /// Returns the base offsets and sizes of the segments, in ascending order.
-    fn segments(&self) -> Vec<(i64, u64)> {
+    pub(super) fn segments(&self) -> Vec<(i64, u64)> {
         let of = |entry: &DirEntry| names::offset_in(&entry.name, names::LOG).map(|base| (base, entry.len));
         let files = self.entries.iter().filter(|entry| !entry.is_dir);
         let mut segments: Vec<_> = files.filter_map(of).collect();
@@ -203,7 +203,7 @@ fn load(
 }
 
 /// Returns the segments for reads before their recovery.
-fn as_sealed(partition_dir: &Arc<PartitionDir>, bases: &[(i64, u64)]) -> Vec<Arc<Segment>> {
+pub(super) fn as_sealed(partition_dir: &Arc<PartitionDir>, bases: &[(i64, u64)]) -> Vec<Arc<Segment>> {
     let ends = bases.iter().skip(1).map(|(base, _)| *base).chain([i64::MAX]);
     let sealed = |((base, size), end): (&(i64, u64), i64)| Segment::sealed(partition_dir.clone(), *base, *size, end);
     bases.iter().zip(ends).map(sealed).map(Arc::new).collect()
@@ -394,6 +394,9 @@ impl Log {
         files.log_start = files.log_start.min(files.replay.truncated_to.unwrap_or(i64::MAX));
         let partition_dir = PartitionDir::of(&files.id, context.host.disk.clone(), files.dir.clone());
         let now_ms = context.host.clock.now_ms();
+        if files.id.topic_id == protocol::Uuid::METADATA_TOPIC_ID {
+            super::metadata_damage::remove(&mut files, &partition_dir)?;
+        }
         // They do no harm if this fails.
         files.leftovers().for_each(|path| _ = partition_dir.disk.remove_file(&path));
         let load = || load(&files, &partition_dir, &config, now_ms);

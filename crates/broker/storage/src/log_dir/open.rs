@@ -277,7 +277,7 @@ impl LogDir {
         if cleaner::finish_replacement(&self.context.host.disk, &dir, &entries)? {
             entries = list()?;
         }
-        let known_id = self.load_topic_id(&dir, &partition, &opening.replays)?;
+        let known_id = self.load_topic_id(&dir, &partition, opening)?;
         let (topic_id, mut replay) = opening.replays.take(&partition, known_id);
         if replay.deleted {
             opening.report.deleted_logs += 1;
@@ -319,13 +319,18 @@ impl LogDir {
         &self,
         dir: &Path,
         partition: &TopicPartition,
-        replays: &Replays,
+        opening: &Opening<'_>,
     ) -> Result<Option<Uuid>, StorageError> {
         let (disk, path) = (&*self.context.host.disk, dir.join(partition_metadata::NAME));
         // `yeoul storage format` creates this directory before it contains a log.
         let reserved = dir.ends_with(names::METADATA_DIR).then_some(Uuid::METADATA_TOPIC_ID);
-        let Ok(Some(stored)) = partition_metadata::load(disk, &path) else { return Ok(reserved) };
-        let topic_id = reserved.unwrap_or_else(|| replays.correct_topic_id(partition, stored));
+        let stored = match partition_metadata::load(disk, &path) {
+            Ok(Some(stored)) => stored,
+            // Apache Kafka does not start with a damaged file. After a crash, the first flush replaces it.
+            Err(FileError::Malformed { .. }) if reserved.is_some() && opening.clean => Uuid::ZERO,
+            _ => return Ok(reserved),
+        };
+        let topic_id = reserved.unwrap_or_else(|| opening.replays.correct_topic_id(partition, stored));
         if topic_id != stored {
             tracing::warn!(path = %path.display(), %stored, %topic_id, "the broker corrects a damaged topic id");
             partition_metadata::store(disk, &path, topic_id)?;
