@@ -450,6 +450,7 @@ fn properties(args: &ServerArgs) -> Result<Properties, String> {
         add_defaults(&mut properties, &BrokerConfig::standalone_on(args.port, &data));
         if let Some(password) = container::console_password().filter(|_| args.replaces_image()) {
             container::listeners::add_console(&mut properties, &password);
+            container::refuse_other_logins(&resolve_references(&properties)?)?;
         }
         if properties.text(YEOUL_REGISTRY_LISTENER).is_none() {
             properties.set(YEOUL_REGISTRY_LISTENER.name, format!("127.0.0.1:{REGISTRY_PORT}"));

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use config::keys::broker::*;
-use config::{BrokerConfig, Properties};
+use config::{BrokerConfig, Listener, Properties, SecurityProtocol};
 use yeoul_tools::terminal::json_log::is_json;
 
 use super::environment::variable;
@@ -37,6 +37,28 @@ pub fn mounted_file() -> Option<&'static Path> {
 /// Returns the password that opens the console to the host.
 pub fn console_password() -> Option<String> {
     variable("YEOUL_CONSOLE_PASSWORD")
+}
+
+/// Fails if a broker with the listener for [`console_password`] has its own logins. The start reports invalid settings later.
+pub fn refuse_other_logins(properties: &Properties) -> Result<(), String> {
+    let Ok((config, _)) = BrokerConfig::of_stopped_node(properties) else { return Ok(()) };
+    let values = config.values();
+    let client_auth = |name| values.own_text_of_listener(name, SSL_CLIENT_AUTH).or(values.text(SSL_CLIENT_AUTH));
+    let has_console = config.network.listeners.iter().any(|listener| listener.name == "CONSOLE");
+    for Listener { name, protocol, .. } in &config.network.listeners {
+        let has_logins = match protocol {
+            SecurityProtocol::Plaintext => false,
+            SecurityProtocol::Ssl => client_auth(name).is_some_and(|text| !text.trim().eq_ignore_ascii_case("none")),
+            SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => name != "CONSOLE",
+        };
+        if has_console && has_logins {
+            return Err(format!(
+                "listener {name} has its own logins, but YEOUL_CONSOLE_PASSWORD would give all permissions of User:admin to one \
+                 password. Remove it, and set KAFKA_YEOUL_HTTP_LISTENER=:9095. The users of a listener with SCRAM or PLAIN can then sign in"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns a remark for the greeting if the host cannot reach a console at this address, and else nothing.
@@ -138,5 +160,19 @@ mod tests {
             shared_cluster_id(&BrokerConfig::new(&properties).unwrap().0).is_some()
         };
         assert_eq!(["1@localhost:9093", "1@a:9093", "1@a:9093,2@b:9093,3@c:9093"].map(is_shared), [false, true, true]);
+    }
+
+    #[test]
+    fn a_broker_with_its_own_logins_refuses_the_console_password() {
+        let starts = |protocol: &str, client_auth: &str| {
+            let mut properties = BrokerConfig::standalone(Path::new("/data"));
+            properties.set("listeners", format!("PLAINTEXT://:9092,CONTROLLER://:9093,{protocol}://:9094"));
+            properties.set("advertised.listeners", "PLAINTEXT://a:9092");
+            properties.set("ssl.client.auth", client_auth);
+            listeners::add_console(&mut properties, "secret");
+            refuse_other_logins(&properties).is_ok()
+        };
+        assert!(starts("SSL", "none"));
+        assert!(!starts("SSL", "required") && !starts("SASL_PLAINTEXT", "none"));
     }
 }

@@ -18,6 +18,17 @@ const FILE_VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
+/// Bitnami's own variables for TLS and logins, without `KAFKA_`, and the settings that replace them.
+const BITNAMI_SECURITY: [(&[&str], &str); 7] = [
+    (&["TLS_CLIENT_AUTH"], "KAFKA_SSL_CLIENT_AUTH"),
+    (&["TLS_TYPE"], "KAFKA_SSL_KEYSTORE_TYPE"),
+    (&["TLS_TRUSTSTORE"], "KAFKA_SSL_TRUSTSTORE_LOCATION"),
+    (&["CERTIFICATE_PASSWORD"], "KAFKA_SSL_KEYSTORE_PASSWORD"),
+    (&["CLIENT_USERS", "CLIENT_PASSWORDS", "CLIENT_USER", "CLIENT_PASSWORD"], JAAS_VARIABLE),
+    (&["INTER_BROKER_USER", "INTER_BROKER_PASSWORD", "BROKER_USER", "BROKER_PASSWORD"], JAAS_VARIABLE),
+    (&["CONTROLLER_USER", "CONTROLLER_PASSWORD"], JAAS_VARIABLE),
+];
+const JAAS_VARIABLE: &str = "KAFKA_LISTENER_NAME_<LISTENER>_<MECHANISM>_SASL_JAAS_CONFIG";
 
 /// Returns the setting of a variable. `__` stands for `_`, and `___` for `-`. Some images write `KAFKA_CFG_` instead of `KAFKA_`.
 fn setting_of(variable: &str) -> Option<String> {
@@ -37,10 +48,34 @@ fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
 }
 
-/// Sets all settings that are in environment variables. Fails if two variables give one setting different values.
+/// Sets all settings that are in environment variables. Fails if two variables give one setting different values, or if a
+/// variable for security would have no effect.
 pub fn apply(properties: &mut Properties) -> Result<(), String> {
-    settings(&variables().collect())?.into_iter().for_each(|(key, (_, value))| properties.set(key, value));
-    Ok(())
+    let variables = variables().collect();
+    settings(&variables)?.into_iter().for_each(|(key, (_, value))| properties.set(key, value));
+    refuse_bitnami_security(&variables, properties)
+}
+
+fn refuse_bitnami_security(variables: &BTreeMap<String, String>, properties: &Properties) -> Result<(), String> {
+    let is_referenced = |name: &str| properties.iter().any(|(_, value)| value.contains(&format!(":{name}}}")));
+    let unused = variables.iter().filter(|(name, value)| !matches!(value.trim(), "" | "none") && !is_referenced(name));
+    let steps: Vec<_> = unused.filter_map(|(name, _)| Some(format!("{name} with {}", replacement_of(name)?))).collect();
+    if steps.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "Yeoul does not read Bitnami's variables for TLS and logins, so the node would lack their protection. Replace {}",
+        steps.join(", and ")
+    ))
+}
+
+/// Each variable of Bitnami has a twin that names a file. `KAFKA_TLS_<LISTENER>_CLIENT_AUTH` applies to one listener.
+fn replacement_of(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix("KAFKA_")?.trim_end_matches("_FILE");
+    if let Some(listener) = name.strip_prefix("TLS_").and_then(|rest| rest.strip_suffix("_CLIENT_AUTH")) {
+        return Some(format!("KAFKA_LISTENER_NAME_{}_SSL_CLIENT_AUTH", listener.replace('_', "__")));
+    }
+    BITNAMI_SECURITY.iter().find(|(names, _)| names.contains(&name)).map(|(_, setting)| (*setting).to_owned())
 }
 
 /// Returns the variable and the value of each setting.
@@ -203,5 +238,19 @@ mod tests {
         assert_eq!(names, "KAFKA_ADVERTISED_LISTENERS, KAFKA_NODE_ID");
         assert!(hint.contains("--override advertised.listeners=VALUE"), "{hint}");
         assert_eq!(unused(&["KAFKA_OPTS".to_owned()]), None);
+    }
+
+    #[test]
+    fn bitnamis_variables_for_security_are_refused_unless_a_setting_reads_them() {
+        let properties = Properties::from_iter([("ssl.key.password", "${env:KAFKA_CERTIFICATE_PASSWORD}")]);
+        let error = |name: &str, value: &str| {
+            refuse_bitnami_security(&[(format!("KAFKA_{name}"), value.to_owned())].into(), &properties).err()
+        };
+        for name in ["TLS_CLIENT_AUTH", "TLS_OUT_CLIENT_AUTH", "TLS_TRUSTSTORE_FILE", "CLIENT_PASSWORDS_FILE"] {
+            assert!(error(name, "secret").is_some_and(|text| text.contains(name) && !text.contains("secret")));
+        }
+        for (name, value) in [("TLS_CLIENT_AUTH", "none"), ("TLS_SERVICE_HOST", "a"), ("CERTIFICATE_PASSWORD", "a")] {
+            assert_eq!(error(name, value), None);
+        }
     }
 }
