@@ -58,6 +58,9 @@ Kafka without a metrics receiver does the same.
 
 `tests/run differential --page` generates this page. The suite fails if the page is out of date.
 
+Without settings, new topics get [up to three replicas and a minimum of 2](../cluster.md#defaults-for-replication), and DescribeConfigs shows
+these values. Apache Kafka uses 1 for both, and three replicas for internal topics. Its controller also ignores the files of the brokers.
+
 | key | API | Kafka {kafka} | Yeoul | cases | clients | other tests |
 |---|---|---|---|---|---|---|
 """

@@ -116,7 +116,7 @@ def a_lost_partition_returns_empty(home):
         same(metric(cluster[1], "yeoul_lost_partitions"), 1)
         same(yeoul(*shlex.split(command)[1:]).returncode, 0)
         wait_until(lambda: writes(cluster[2]), SECONDS_MAX, "the partition accepts a message")
-        report_with(cluster[1])
+        report_with(cluster[1], "single_copy")
 
 
 def truncated_messages_can_be_read(home):
@@ -128,10 +128,25 @@ def truncated_messages_can_be_read(home):
         cluster.start(2)
         same(yeoul("leader-election", "--bootstrap-server", cluster[2].bootstrap, "--election-type", "unclean", "--all-topic-partitions").returncode, 0)
         cluster.start(1)
-        path = report_with(cluster[2], "saved_records")["problems"][0]["facts"]["first"]["path"]
+        path = report_with(cluster[2], "saved_records", "single_copy")["problems"][0]["facts"]["first"]["path"]
         (file,) = Path(path).glob("*.saved")
         check("paid" in yeoul("dump-log", "--print-data-log", "--files", file).stdout, "the copy lacks the message")
         same(metric(cluster[1], "yeoul_saved_truncations"), 1)
+
+
+def single_copies_end_with_the_printed_commands(home):
+    cluster = with_consoles(home, (COMBINED,) * 3, **{"min.insync.replicas": 1})
+    first = cluster[1]
+    controller = f"CONTROLLER://{first.host}:{first.controller_port}"
+    first.extra |= {"listeners": f"PLAINTEXT://0.0.0.0:{first.port},{controller}", "advertised.listeners": f"PLAINTEXT://{first.bootstrap}"}
+    with cluster:
+        cluster.create_topic("orders", [[1]])
+        cluster.create_topic("loose", ALL, {"min.insync.replicas": 1})
+        same(status(first, "--wait").returncode, 0)
+        for step in report_with(first, "single_copy")["problems"][0]["steps"]:
+            words = shlex.split(step["command"])[1:]
+            check((done := yeoul(*words, *["--state-dir", home] * (words[0] == "rebalance"))).returncode == 0, done)
+        check("inter.broker.listener.name" in report_with(first)["advice"][0] and not report_with(cluster[2])["advice"], "wrong advice")
 
 
 def apache_kafka_gets_other_commands_and_can_be_awaited(home):
@@ -162,5 +177,5 @@ def run(suite):
         suite.nightly_step("two killed nodes are one critical problem", two_of_three_nodes_fail, f"{home}/killed", Node.kill, Cluster.start)
         suite.nightly_step("two paused nodes are one critical problem", two_of_three_nodes_fail, f"{home}/paused", Node.pause, resume)
         for step in (clients_work_without_controllers, a_lost_partition_returns_empty, truncated_messages_can_be_read,
-                     a_failed_change_names_the_old_passwords, apache_kafka_gets_other_commands_and_can_be_awaited):
+                     a_failed_change_names_the_old_passwords, single_copies_end_with_the_printed_commands, apache_kafka_gets_other_commands_and_can_be_awaited):
             suite.nightly_step(step.__name__.replace("_", " "), step, f"{home}/{step.__name__}")

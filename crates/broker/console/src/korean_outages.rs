@@ -272,6 +272,21 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "Bring the missing broker back, or give the witness more disk space. Do not delete its files.",
         "빠진 브로커를 복구하거나 위트니스의 디스크 공간을 늘리세요. 위트니스의 파일은 지우면 안 됩니다.",
     ),
+    (
+        "One lost disk can lose messages of {n} topics, such as {topic}",
+        "디스크 하나만 고장 나도 메시지가 유실될 수 있는 토픽 {n}개(예: {topic})",
+    ),
+    (
+        "With one replica or `min.insync.replicas=1`, an acknowledged message can have a single copy.",
+        "복제본이 하나이거나 `min.insync.replicas=1`이면 성공 응답을 받은 메시지도 한 곳에만 저장될 수 있습니다.",
+    ),
+    (
+        "A minimum of 2 stops `acks=all` while one of two brokers is down, so first add a broker or a witness.",
+        "최솟값이 2이면 브로커 두 대 중 한 대만 멈춰도 `acks=all` 쓰기가 실패하므로 먼저 브로커나 위트니스를 추가하세요.",
+    ),
+    ("Add replicas:", "복제본을 추가하세요:"),
+    ("Raise the minimum of the cluster:", "클러스터의 최솟값을 올리세요:"),
+    ("Raise the minimum of topic {topic}:", "{topic} 토픽의 최솟값을 올리세요:"),
     ("One machine has taken over the cluster", "서버 한 대가 클러스터를 넘겨받았습니다"),
     (
         "Each `min.insync.replicas` counts as 1, so new messages can have a single copy.",

@@ -37,6 +37,7 @@ pub(crate) fn url(problem: &Problem) -> Url {
     match problem {
         Problem::NoLeader { topic, .. }
         | Problem::ProducersFail { topic, .. }
+        | Problem::SingleCopy { topic, .. }
         | Problem::PartitionsLost { topic, .. } => urls::topic(topic).join("partitions"),
         Problem::DiskFailed { .. }
         | Problem::DiskFull { .. }

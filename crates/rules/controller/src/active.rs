@@ -16,7 +16,7 @@ use crate::draft::Draft;
 use crate::elections::{preferred_elections, unclean_elections};
 use crate::leader_moves::RecentMoves;
 use crate::sessions::{HeartbeatConnection, Sessions};
-use crate::{Context, Decision, Refusal, departures, witness};
+use crate::{Context, Decision, Refusal, defaults, departures, witness};
 
 /// Maximum number of periodic elections in one decision, as in Kafka.
 const ELECTIONS_MAX: usize = 1000;
@@ -101,11 +101,12 @@ impl ActiveController {
             inherit_clean_epochs(&mut record, known);
         }
         let broker_epoch = record.broker_epoch;
-        if witness::is_witness(request) && known.is_none() {
-            records.push(witness::feature_record(true));
-            records.extend(crate::witness_defaults::raised_minimums(context));
-        }
-        records.push(record.into());
+        let is_new_witness = witness::is_witness(request) && known.is_none();
+        records.extend(is_new_witness.then(|| witness::feature_record(true)));
+        let mut registered = Draft::new(context);
+        registered.add(|_| vec![record.into()]);
+        registered.add(|context| defaults::raised_minimums(context, is_new_witness));
+        records.extend(registered.finish(()).records);
         self.sessions.forget_unregistered(image);
         let session = self.sessions.of(request.broker_id, broker_epoch);
         session.registration_offset = arrival.last_offset(records.len());

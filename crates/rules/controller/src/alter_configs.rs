@@ -178,6 +178,10 @@ fn decide(
         return (Vec::new(), requested.iter().map(|_| Err(too_many_records())).collect());
     }
     records.extend(restored_elrs(context.image, &records));
+    let sets_minimum = |it: &ConfigRecord| it.name == MIN_INSYNC_REPLICAS.name && it.resource_name.is_empty();
+    if records.iter().any(|record| matches!(record, MetadataRecord::Config(it) if sets_minimum(it))) {
+        records.extend(crate::defaults::end_default_minimum(context.image));
+    }
     (records, outcomes)
 }
 

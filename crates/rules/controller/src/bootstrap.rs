@@ -2,8 +2,10 @@
 
 use config::BrokerConfig;
 use config::keys::broker::MIN_INSYNC_REPLICAS;
-use metadata::{ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, MetadataVersion, ResourceType};
-use protocol::messages::{BeginTransactionRecord, ConfigRecord, EndTransactionRecord, MetadataRecord};
+use metadata::{ELIGIBLE_LEADER_REPLICAS, METADATA_VERSION, MetadataVersion};
+use protocol::messages::{BeginTransactionRecord, EndTransactionRecord, MetadataRecord};
+
+use crate::defaults::first_minimum;
 
 /// Returns the first records of a new cluster: the records from formatting, in one transaction if `metadata.version` allows it.
 ///
@@ -17,14 +19,7 @@ pub fn bootstrap(formatted: Vec<MetadataRecord>, config: &BrokerConfig) -> Vec<M
         matches!(record, MetadataRecord::FeatureLevel(level)
             if level.name == ELIGIBLE_LEADER_REPLICAS && level.feature_level > 0)
     };
-    let setting = formatted.iter().any(elr).then(|| {
-        MetadataRecord::from(ConfigRecord {
-            resource_type: ResourceType::BROKER.0,
-            resource_name: String::new(),
-            name: MIN_INSYNC_REPLICAS.to_string(),
-            value: Some(min_insync_replicas_of_the_file(config)),
-        })
-    });
+    let setting = if formatted.iter().any(elr) { first_minimum(config) } else { Vec::new() };
     let begin = BeginTransactionRecord { name: Some("Bootstrap records".to_owned()) };
     std::iter::once(begin.into()).chain(formatted).chain(setting).chain([EndTransactionRecord {}.into()]).collect()
 }

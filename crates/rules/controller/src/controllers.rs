@@ -24,6 +24,7 @@ pub fn controller_features(config: &BrokerConfig) -> Vec<Feature> {
     metadata::registered_features(false)
         .chain([(RENEWAL_FEATURE, 0, 1)])
         .chain(pulse_feature(config))
+        .chain(crate::setting_features(config))
         .map(feature)
         .collect()
 }

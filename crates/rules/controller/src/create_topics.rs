@@ -13,7 +13,7 @@ use protocol::{ErrorCode, Uuid};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{check_manual, new_partition, place_replicas};
 use crate::topic_name::{check_collision, check_topic_case, duplicate_names, validate_topic_name};
-use crate::{Context, Decision, RECORDS_MAX, Refusal, tiers, witness_defaults};
+use crate::{Context, Decision, RECORDS_MAX, Refusal, default_replication_factor, tiers};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Maximum number of new partitions in one request.
@@ -133,7 +133,7 @@ fn partitions(context: &mut Context<'_>, topic: &CreatableTopic) -> Result<Vec<P
     let defaults = &context.config.topics;
     let count = if topic.num_partitions == -1 { defaults.partitions } else { topic.num_partitions };
     let replication_factor = if topic.replication_factor == -1 {
-        witness_defaults::replication_factor(context)
+        default_replication_factor(context.config, &context.image.cluster)
     } else {
         topic.replication_factor
     };

@@ -60,6 +60,7 @@ mod controllers;
 mod coordinator_topics;
 mod create_partitions;
 mod create_topics;
+mod defaults;
 mod delegation_tokens;
 mod delete_topics;
 mod departures;
@@ -84,7 +85,6 @@ mod tiers;
 mod topic_name;
 mod update_features;
 mod witness;
-mod witness_defaults;
 
 pub use acls::{create_acls, delete_acls, describe_acls};
 pub use active::{ActiveController, Arrival};
@@ -99,6 +99,7 @@ pub use client_quotas::{alter_client_quotas, describe_client_quotas, quota_addre
 pub use controllers::{controller_features, controller_registration, unregister_controller};
 pub use create_partitions::{create_partitions, store_growths};
 pub use create_topics::create_topics;
+pub use defaults::{default_replication_factor, internal_replication_factor, setting_features};
 pub use delegation_tokens::{NewToken, TokenChange, create_token, expire_token, remove_expired_tokens, renew_token};
 pub use delete_topics::delete_topics;
 pub use departures::unregister_broker;
@@ -120,7 +121,7 @@ pub use restore::{MetadataLog, RESTORED_PRODUCER_ID_STEP, restore_tier, restored
 pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};
 pub use sessions::HeartbeatConnection;
 pub use takeover::end_takeover;
-pub use tiers::{commit_tier, due_tier_deletions};
+pub use tiers::{check_foreign_tiers, commit_tier, due_tier_deletions};
 pub use topic_name::{check_topic_case, validate_topic_name};
 pub use update_features::{raises_kraft_version, update_features};
 pub use witness::check_witness;

@@ -29,6 +29,21 @@ fn tiered_names(image: &Image) -> impl Iterator<Item = &str> {
     image.tiers.topics().filter_map(|(topic_id, _)| Some(&*image.topics.by_id(topic_id)?.name))
 }
 
+/// Checks that Apache Kafka has tiered no topic: such a topic has the setting, but no tier in the metadata.
+///
+/// # Errors
+/// The reason why a node must not start, with the remedy.
+pub fn check_foreign_tiers(image: &Image) -> Result<(), String> {
+    let is_enabled = |name: &str| image.configs.of_topic(name).get(REMOTE_STORAGE_ENABLE) == Some(true);
+    let foreign = image.topics.iter().find(|it| is_enabled(&it.name) && image.tiers.generation(it.id).is_none());
+    let Some(topic) = foreign else { return Ok(()) };
+    Err(format!(
+        "topic {} uses the tiered storage of Apache Kafka (`remote.storage.enable=true`). Yeoul cannot read the records that Kafka's \
+         plugin has stored. Start Apache Kafka on this node again, and follow `yeoul migrate check --bootstrap-server BROKER`",
+        topic.name
+    ))
+}
+
 /// Decides whether the new settings of a topic switch its tiering on (true) or off (false).
 pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) -> Result<Option<bool>, Refusal> {
     let is_set = |key: Key<OfTopic, bool>| settings.get(key.name).and_then(|text| bool::from_text(text)) == Some(true);

@@ -48,7 +48,9 @@ pub use reading::{
 pub use scrub::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport, offset_list};
 pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
 pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};
-pub use topic::{Counters, Health, HotPartition, LogExtent, Partition, Retention, TierExtent, Topic, Traffic};
+pub use topic::{
+    Counters, Health, HotPartition, LogExtent, LowMinimum, Partition, Retention, TierExtent, Topic, Traffic,
+};
 pub use wire::{Wire, decode, encode};
 pub use witness::{Witness, WitnessDisk, WitnessRole, WitnessState};
 

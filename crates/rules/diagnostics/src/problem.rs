@@ -263,6 +263,13 @@ pub enum Problem {
         /// The budget and its largest holder.
         shortage: Shortage,
     },
+    /// Topics have one replica or `min.insync.replicas=1`, although the cluster has several brokers.
+    SingleCopy {
+        /// The number of these topics.
+        topics: usize,
+        /// The first of them.
+        topic: Arc<str>,
+    },
     /// Two applications use the same `group.id`, so each gets a part of the messages.
     SharedGroup {
         /// The group id.
@@ -296,6 +303,7 @@ impl Problem {
             | Problem::TierFails { .. }
             | Problem::DiskNearlyFull { .. }
             | Problem::SharedGroup { .. }
+            | Problem::SingleCopy { .. }
             | Problem::LosesMessages { is_abandoned: true, .. }
             | Problem::LostMessages { is_abandoned: true, .. } => Severity::Warning,
             Problem::DiskFills { in_ms, .. } | Problem::LosesMessages { in_ms, .. } if *in_ms > CRITICAL_MS => {
@@ -311,6 +319,7 @@ impl Problem {
             Problem::NoLeader { .. } | Problem::ProducersFail { .. } | Problem::PartitionsLost { .. } => {
                 Subject::Topics
             }
+            Problem::SingleCopy { .. } => Subject::Topics,
             _ if self.group().is_some() => Subject::Groups,
             _ => Subject::Brokers,
         }
@@ -346,6 +355,7 @@ impl Problem {
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::LostMessages { .. } => (12, 0),
+            Problem::SingleCopy { .. } => (13, 0),
         };
         (severity, kind, in_ms)
     }
@@ -358,6 +368,10 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
         _ => of_absent_nodes(sample),
     };
     problems.extend(lost_partitions(&sample.topics));
+    // The remedy needs all nodes. During an outage, a higher minimum would stop producers.
+    if problems.is_empty() && sample.brokers.len() > 1 && !sample.is_taken_over {
+        problems.extend(single_copy(&sample.topics));
+    }
     problems.extend(faulty_replicas(sample));
     problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
     for broker in sample.nodes() {
@@ -415,6 +429,12 @@ fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     let down = all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id) && !is_blank(voter.id));
     problems.extend(down.map(|voter| Problem::ControllerDown { controller: voter.id, up_to_date, voters }));
     problems
+}
+
+fn single_copy(topics: &[Arc<Topic>]) -> Option<Problem> {
+    let affected = topics.iter().filter(|topic| topic.has_single_copy());
+    let first = affected.clone().min_by_key(|topic| topic.is_internal)?;
+    Some(Problem::SingleCopy { topics: affected.count(), topic: first.name.clone() })
 }
 
 fn lost_partitions(topics: &[Arc<Topic>]) -> Option<Problem> {

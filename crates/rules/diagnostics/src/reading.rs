@@ -33,6 +33,8 @@ pub struct TopicLayout {
     pub id: Uuid,
     /// Whether Kafka itself uses the topic.
     pub is_internal: bool,
+    /// `None` if `min.insync.replicas` is above 1.
+    pub low_minimum: Option<crate::LowMinimum>,
     /// The partitions, ordered by number.
     pub partitions: Vec<PartitionLayout>,
     /// The partition and the broker of each replica that is down or out of sync.

@@ -229,6 +229,15 @@ pub struct HotPartition {
     pub share: f64,
 }
 
+/// The setting that gives a topic `min.insync.replicas=1`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LowMinimum {
+    /// The default for all topics.
+    OfCluster,
+    /// The topic's own setting.
+    OfTopic,
+}
+
 /// A topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Topic {
@@ -238,6 +247,8 @@ pub struct Topic {
     pub id: Uuid,
     /// Whether Kafka itself uses the topic, like `__consumer_offsets`.
     pub is_internal: bool,
+    /// `None` if `min.insync.replicas` is above 1.
+    pub(crate) low_minimum: Option<LowMinimum>,
     /// `None` if no leader has answered yet.
     pub retention: Option<Retention>,
     /// The partitions, ordered by number.
@@ -271,6 +282,11 @@ pub(crate) struct TrafficHistory {
 }
 
 impl Topic {
+    /// Whether a single disk can hold the only copy of a message with acks=all.
+    pub(crate) fn has_single_copy(&self) -> bool {
+        self.low_minimum.is_some() || self.partitions.iter().any(|partition| partition.replicas == 1)
+    }
+
     /// Returns the sums over the partitions, and the longest wait. `None` unless each leader reports a tiered log.
     pub fn tier(&self) -> Option<TierExtent> {
         self.partitions.iter().try_fold(TierExtent::default(), |sum, partition| {

@@ -54,6 +54,11 @@ impl ConfigResource {
     pub fn all_brokers() -> ConfigResource {
         ConfigResource { resource_type: ResourceType::BROKER, name: String::new() }
     }
+
+    /// A broker that cannot exist. It has `min.insync.replicas` while the cluster's value is a default that nobody has chosen.
+    pub fn default_minimum_marker() -> ConfigResource {
+        ConfigResource::broker(-1)
+    }
 }
 
 /// The settings of a resource, by name.

@@ -101,6 +101,7 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
             MetadataRecord::RegisterBroker(_) | MetadataRecord::RegisterController(_) => {}
             MetadataRecord::UserScramCredential(it) => backup.omitted.push(format!("the password of user {}", it.name)),
             MetadataRecord::DelegationToken(_) => backup.omitted.push("delegation tokens".to_owned()),
+            MetadataRecord::Config(it) if is_default_minimum(image, it) => {}
             MetadataRecord::Config(it) if is_secret(it) => backup.omitted.push(format!("the setting {}", it.name)),
             _ => {
                 let version = image.features.metadata_version().record_version(&record);
@@ -112,6 +113,12 @@ pub fn of_image(image: &Image, config: &BrokerConfig, time_ms: i64) -> Result<Ti
     backup.omitted.sort();
     backup.omitted.dedup();
     Ok(backup)
+}
+
+/// The default of a small cluster must not lower `min.insync.replicas` of the cluster that restores it.
+fn is_default_minimum(image: &Image, record: &ConfigRecord) -> bool {
+    let is_marked = image.configs.get(&metadata::ConfigResource::default_minimum_marker(), &record.name).is_some();
+    record.resource_type == ResourceType::BROKER.0 && is_marked
 }
 
 /// Only brokers have secret settings, and unknown settings that can be secret.

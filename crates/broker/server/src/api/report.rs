@@ -25,6 +25,8 @@ pub(super) const REPORT: ApiKey = ReportRequest::API_KEY;
 const QUERY_BYTES_MAX: usize = 256 << 10;
 /// The reports that a broker writes at once. Each can copy a part of the sample.
 pub(super) const REPORTS_MAX: usize = 2;
+const SHARED_LISTENER: &str = "The brokers share the clients' listener, so a flood of clients can stall replication. Add a listener to \
+    each broker in one rolling restart. Name it in `inter.broker.listener.name` in a second one. See docs/client-budgets.md.";
 
 /// Whether a call comes from a connection that a command has opened for Report.
 pub(super) fn is_offered(call: &Call) -> bool {
@@ -121,6 +123,14 @@ async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes
         let mut report = visible.status_report(&connection, address).ok_or(ErrorCode::InvalidRequest)?;
         let describes_cluster = access.allows_operation(Operation::Describe, ResourceType::Cluster, "");
         report.can_stop_node = describes_cluster.then(|| sample.can_stop_node());
+        if describes_cluster && sample.brokers.len() > 1 && shares_listener(&broker.node.config()) {
+            report.advice.push(SHARED_LISTENER.to_owned());
+        }
         serde_json::to_vec(&report).map(Bytes::from).map_err(|_| ErrorCode::UnknownServerError)
     })
+}
+
+/// Whether other machines can reach exactly one listener of this broker.
+fn shares_listener(config: &config::BrokerConfig) -> bool {
+    config.network.listeners.iter().filter(|listener| !listener.is_loopback()).count() == 1
 }

@@ -187,7 +187,7 @@ impl Server {
     async fn load_metadata(&self) -> Result<(), StartError> {
         self.broker.node.quorum.caught_up().await?;
         let _ = self.broker.node.published.clone().wait_for(|published| published.offset > 0).await;
-        Ok(())
+        controller::check_foreign_tiers(&self.broker.node.quorum.image().image).map_err(StartError::Join)
     }
 
     async fn catch_up(&self, clients: &mut [Bound], options: &ServerOptions) -> Result<(), StartError> {

@@ -46,6 +46,7 @@ pub(crate) fn of_broker(
             .chain(store_feature(node))
             .chain(ignores_case.then_some((metadata::IGNORES_CASE, 0, 1)))
             .chain(pulse_feature(&node.config()))
+            .chain(controller::setting_features(&node.config()))
             .map(feature)
             .collect(),
         rack: node.config().node.rack.clone(),

@@ -1,12 +1,12 @@
 //! Kafka's internal topics and their settings. Pure.
 
-use config::BrokerConfig;
 use config::keys::broker::{
     DEFAULT_REPLICATION_FACTOR, NUM_PARTITIONS, OFFSETS_TOPIC_REPLICATION_FACTOR,
     SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR, TRANSACTION_STATE_LOG_REPLICATION_FACTOR,
 };
 use config::keys::topic::*;
 use config::keys::{Key, OfTopic};
+use config::{BrokerConfig, ConfigRow, Source};
 use metadata::Cluster;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 
@@ -20,6 +20,11 @@ pub(crate) const TRANSACTION_STATE: &str = "__transaction_state";
 pub(crate) const SHARE_GROUP_STATE: &str = "__share_group_state";
 
 const INTERNAL: [&str; 3] = [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE];
+const INTERNAL_FACTORS: [&str; 3] = [
+    OFFSETS_TOPIC_REPLICATION_FACTOR.name,
+    TRANSACTION_STATE_LOG_REPLICATION_FACTOR.name,
+    SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR.name,
+];
 
 /// Whether a topic is internal in Kafka's sense.
 pub(crate) fn is_internal(topic: &str) -> bool {
@@ -35,9 +40,23 @@ pub(crate) fn creatable(config: &BrokerConfig, cluster: &Cluster, name: String) 
         registry::TOPIC => (schemas(config), OFFSETS_TOPIC_REPLICATION_FACTOR),
         _ => return with_defaults(config, name),
     };
-    // The witness replaces the third replica of Kafka's default.
-    let is_pair = cluster.witness().is_some() && cluster.brokers().count() < 3;
-    if is_pair && !config.values().is_set(factor) { CreatableTopic { replication_factor: 2, ..topic } } else { topic }
+    let replication_factor = controller::internal_replication_factor(config, cluster);
+    if config.values().is_set(factor) { topic } else { CreatableTopic { replication_factor, ..topic } }
+}
+
+/// Describes the settings of this node, with the replication factors that are in effect without a setting.
+pub(crate) fn describe_broker(config: &BrokerConfig, cluster: &Cluster) -> Vec<ConfigRow> {
+    let mut rows = config::describe_broker(config);
+    for row in rows.iter_mut().filter(|row| row.source == Source::Default) {
+        let factor = match &*row.name {
+            name if name == DEFAULT_REPLICATION_FACTOR.name => controller::default_replication_factor(config, cluster),
+            name if INTERNAL_FACTORS.contains(&name) => controller::internal_replication_factor(config, cluster),
+            _ => continue,
+        };
+        row.value = Some(factor.to_string());
+        row.synonyms.iter_mut().for_each(|synonym| synonym.value.clone_from(&row.value));
+    }
+    rows
 }
 
 /// Returns the settings with which a single node can create a topic automatically.

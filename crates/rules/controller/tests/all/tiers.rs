@@ -325,3 +325,13 @@ fn a_restore_replaces_no_topic_and_takes_no_impossible_pointer() {
     check(ErrorCode::InvalidRequest, |it| it.partitions[0].leader_epoch = 5);
     check(ErrorCode::InvalidRequest, |it| it.partitions[0].pointer.end = i64::MAX);
 }
+
+#[test]
+fn only_a_topic_that_apache_kafka_has_tiered_prevents_the_start() {
+    let mut cluster = cluster();
+    assert_eq!([cluster.image(), tiered().image()].map(check_foreign_tiers), [Ok(()), Ok(())]);
+    let (name, value) = ("remote.storage.enable".into(), Some("true".into()));
+    cluster
+        .apply(&[ConfigRecord { resource_type: ResourceType::TOPIC.0, resource_name: "t".into(), name, value }.into()]);
+    assert!(check_foreign_tiers(cluster.image()).unwrap_err().starts_with("topic t uses"));
+}

@@ -1,9 +1,12 @@
 //! The advice for each problem. The headline says what is wrong, the evidence gives the cause and the effect, and the steps help.
 
 use super::outages::{self, restart};
-use super::{Advice, Sentence, Value, count, name, number, say, say_n, witness};
+use super::{Advice, Command, Sentence, Value, count, name, number, say, say_n, witness};
 use crate::problem::is_absent;
-use crate::{GrowingTopic, Lag, Problem, Sample, Shortage};
+use crate::{GrowingTopic, Lag, LowMinimum, Problem, Sample, Shortage};
+
+/// The number of topics that get their own command in one advice.
+const COMMANDS_MAX: usize = 10;
 
 impl Sample {
     /// Returns the advice for a problem of this sample. `connection` has the words that connect a command to the cluster.
@@ -71,6 +74,7 @@ impl Sample {
             Problem::LostMessages { group, topic, messages, since_ms, is_abandoned } => {
                 lost_messages(group, topic, *messages, self.time(*since_ms)).then(prevent_loss(*is_abandoned))
             }
+            Problem::SingleCopy { topics, topic } => self.single_copy(*topics, topic, connection),
             Problem::SharedGroup { group, first, second } => {
                 Advice::new(say!("Two applications share group {group}", group = name(group))).because(say!(
                     "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
@@ -79,6 +83,37 @@ impl Sample {
                 ))
             }
         }
+    }
+
+    fn single_copy(&self, count: usize, first: &str, connection: &[String]) -> Advice {
+        let mut advice = Advice::new(say_n!(
+            count,
+            "One lost disk can lose messages of topic {topic}",
+            "One lost disk can lose messages of {n} topics, such as {topic}",
+            topic = name(first)
+        ))
+        .because(say!("With one replica or `min.insync.replicas=1`, an acknowledged message can have a single copy."));
+        let replicas = self.brokers.len().min(3);
+        if replicas == 2 && self.witness.is_none() {
+            advice = advice.because(say!(
+                "A minimum of 2 stops `acks=all` while one of two brokers is down, so first add a broker or a witness."
+            ));
+        }
+        let topics = self.topics.iter().filter(|topic| topic.has_single_copy());
+        if topics.clone().flat_map(|topic| &topic.partitions).any(|it| usize::from(it.replicas) < replicas) {
+            let rebalance = Command::new("rebalance", connection).option("--min-replicas", replicas).flag("--execute");
+            advice = advice.then(say!("Add replicas:").run(rebalance));
+        }
+        let raise =
+            || Command::new("configs", connection).flag("--alter").option("--add-config", "min.insync.replicas=2");
+        if topics.clone().any(|topic| topic.low_minimum == Some(LowMinimum::OfCluster)) {
+            advice = advice.then(say!("Raise the minimum of the cluster:").run(raise().flag("--broker-defaults")));
+        }
+        for topic in topics.filter(|topic| topic.low_minimum == Some(LowMinimum::OfTopic)).take(COMMANDS_MAX) {
+            let text = say!("Raise the minimum of topic {topic}:", topic = name(&topic.name));
+            advice = advice.then(text.run(raise().option("--topic", &topic.name)));
+        }
+        advice
     }
 
     /// Returns those of the brokers that do not run, or all of them if they all run.

@@ -37,6 +37,9 @@ pub struct StatusReport {
     pub problems: Vec<ReportedProblem>,
     /// The number of further problems, for which the list has no room.
     pub omitted: usize,
+    /// Improvements of the settings. They are no problems.
+    #[serde(default)]
+    pub advice: Vec<String>,
 }
 
 /// A [`Witness`] with its disk. The figures are `None` if it did not answer, and without `Describe` on the cluster.
@@ -142,6 +145,7 @@ impl Sample {
                 .count(),
             problems: self.problems.iter().take(PROBLEMS_MAX).map(|it| self.reported(it, connection)).collect(),
             omitted: self.problems.len().saturating_sub(PROBLEMS_MAX),
+            advice: Vec::new(),
         })
     }
 

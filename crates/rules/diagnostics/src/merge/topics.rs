@@ -67,6 +67,7 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
         name: layout.name.clone(),
         id: layout.id,
         is_internal: layout.is_internal,
+        low_minimum: layout.low_minimum,
         retention: None,
         partitions: Vec::new(),
         health: partitions.iter().fold(Health::default(), |sum, partition| sum + partition.health()),
@@ -83,6 +84,7 @@ fn sum(layout: &TopicLayout, partitions: &[Partition]) -> Topic {
 
 fn is_unchanged(before: &Topic, sums: &Topic, partitions: &[Partition]) -> bool {
     before.partitions == partitions
+        && before.low_minimum == sums.low_minimum
         && (before.retention, &before.absent_replicas, &before.history)
             == (sums.retention, &sums.absent_replicas, &sums.history)
 }

@@ -23,6 +23,7 @@ pub fn status(report: &StatusReport) -> String {
         let is_complete = report.nodes.iter().all(|node| node.state == NodeState::Running);
         text += if is_complete { "\nNo problems.\n" } else { "\nNo known problems.\n" };
     }
+    text.extend(report.advice.iter().map(|advice| format!("\nAdvice: {advice}\n")));
     if report.can_stop_node.is_none() {
         text += "\nWithout the permission Describe for the cluster, this omits disks, controllers and the faults of replicas.\n";
     }

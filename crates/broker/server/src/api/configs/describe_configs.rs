@@ -15,6 +15,7 @@ use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use crate::Broker;
 use crate::api::{Call, Handle};
 use crate::network::Started;
+use crate::node::internal_topics::describe_broker;
 use crate::node::loggers::Loggers;
 use crate::security::access::Access;
 
@@ -85,7 +86,7 @@ fn rows(broker: &Broker, resource: &DescribeConfigsResource) -> Result<Vec<Confi
         ResourceType::BROKER if name.is_empty() => Ok(config::describe_cluster_defaults(&config)),
         ResourceType::BROKER => {
             check_broker_id(broker, name)?;
-            Ok(config::describe_broker(&config))
+            Ok(describe_broker(&config, &broker.node.published().image.cluster))
         }
         ResourceType::BROKER_LOGGER => {
             check_logger_broker_id(broker, name)?;

@@ -100,6 +100,7 @@ pub enum SettingOwner {
 impl SettingOwner {
     pub(super) fn of(resource: ConfigResource) -> Option<SettingOwner> {
         Some(match resource.resource_type {
+            _ if resource == ConfigResource::default_minimum_marker() => return None,
             metadata::ResourceType::TOPIC => SettingOwner::Topic(resource.name),
             metadata::ResourceType::BROKER => SettingOwner::broker(resource.name),
             metadata::ResourceType::GROUP => SettingOwner::Group(resource.name),

@@ -1,7 +1,8 @@
 //! Extracts the brokers and topics from the metadata.
 
+use config::keys::topic::MIN_INSYNC_REPLICAS;
 use config::{BrokerConfig, TopicConfig};
-use diagnostics::{Layout, PartitionLayout, TopicLayout, WitnessRole};
+use diagnostics::{Layout, LowMinimum, PartitionLayout, TopicLayout, WitnessRole};
 use metadata::{Image, Partition, Topic};
 use quorum::CommittedImage;
 
@@ -45,10 +46,13 @@ fn of_topic(image: &Image, topic: &Topic, settings: &TopicConfig, is_active: &im
             in_sync: replicas().filter(is_in_sync).count().try_into().unwrap_or(u16::MAX),
         });
     }
+    let has_own_minimum = image.configs.of_topic(&topic.name).text(MIN_INSYNC_REPLICAS).is_some();
+    let source = if has_own_minimum { LowMinimum::OfTopic } else { LowMinimum::OfCluster };
     TopicLayout {
         name: topic.name.clone(),
         id: topic.id,
         is_internal: is_internal(&topic.name),
+        low_minimum: (settings.min_insync_replicas < 2).then_some(source),
         partitions,
         absent_replicas,
         in_sync_replicas,

@@ -1,5 +1,6 @@
 //! Nodes join and leave a cluster. Time, disks and the network are simulated.
 
+mod defaults;
 mod lost_metadata;
 mod replicas;
 mod share_groups;
@@ -91,12 +92,16 @@ impl Machine {
         IpAddr::from([10, 0, 0, self.number])
     }
 
-    async fn try_start(&self, options: ServerOptions) -> Result<Server, StartError> {
-        let host = Host {
+    fn host(&self) -> Host {
+        Host {
             disk: Arc::new(self.disk.process()),
             clock: Arc::new(ScheduleClock { started_ms: 1_750_000_000_000 }),
             random: Arc::new(SeededRandom::new(uptime().as_nanos() as u64 + u64::from(self.number))),
-        };
+        }
+    }
+
+    async fn try_start(&self, options: ServerOptions) -> Result<Server, StartError> {
+        let host = self.host();
         let (config, _) = BrokerConfig::new(&self.properties).expect("the settings are valid");
         let formatting =
             Formatting { voters: self.voters.clone(), ..Formatting::of(&config, self.cluster_id.to_owned()) };
@@ -300,5 +305,23 @@ fn the_only_voter_reports_no_wait_for_other_nodes_on_a_slow_disk() {
         machine.disk.set_speed(DiskSpeed { write_bytes_per_second: None, flush: 2 * SECOND });
         let options = ServerOptions { on_wait: Some(|status| panic!("{status}")), ..ServerOptions::default() };
         machine.try_start(options).await.unwrap().stop().await.unwrap();
+    });
+}
+
+#[test]
+fn a_node_does_not_start_with_a_topic_that_apache_kafka_has_tiered() {
+    use protocol::messages::{ConfigRecord, TopicRecord};
+    simulate(async |network| {
+        let machine = Machine::new(network, 1, COMBINED, 1);
+        let topic = TopicRecord { name: "t".into(), topic_id: Uuid([7; 16]) };
+        let (name, value) = ("remote.storage.enable".into(), Some("true".into()));
+        let records =
+            vec![topic.into(), ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value }.into()];
+        let (config, _) = BrokerConfig::new(&machine.properties).unwrap();
+        quorum::format(&machine.host(), &Formatting { records, ..Formatting::of(&config, "ours".into()) }, false)
+            .unwrap();
+        for _ in 0..2 {
+            assert!(machine.start_error().await.starts_with("topic t uses the tiered storage of Apache Kafka"));
+        }
     });
 }

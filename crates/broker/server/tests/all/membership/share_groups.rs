@@ -30,7 +30,7 @@ async fn start(network: &SimulatedNetwork, replicas: &[i32]) -> ([Machine; 3], V
     (machines, servers)
 }
 
-async fn set(machine: &Machine, (resource_type, resource): (i8, &str), name: &str, value: &str) {
+pub(super) async fn set(machine: &Machine, (resource_type, resource): (i8, &str), name: &str, value: &str) {
     let configs = vec![AlterableConfig { name: name.to_owned(), config_operation: 0, value: Some(value.to_owned()) }];
     let resources = vec![AlterConfigsResource { resource_type, resource_name: resource.to_owned(), configs }];
     let request = IncrementalAlterConfigsRequest { resources, validate_only: false };

@@ -188,6 +188,7 @@ impl Cluster {
                 name: (*name).into(),
                 id: topic.id,
                 is_internal: name.starts_with("__"),
+                low_minimum: (*name == "loose").then_some(LowMinimum::OfTopic),
                 ..TopicLayout::default()
             };
             for (ModelPartition { leader, in_sync, .. }, partition) in topic.partitions.iter().zip(0..) {

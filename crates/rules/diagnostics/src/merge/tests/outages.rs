@@ -34,6 +34,15 @@ fn a_healthy_cluster_can_spare_a_node() {
 }
 
 #[test]
+fn a_minimum_of_one_is_a_warning_that_delays_no_restart() {
+    let sample = healthy().with_topic("loose", &[1]).sample();
+    assert!(text(&sample).starts_with("Warning: One lost disk can lose messages of topic loose"));
+    assert!(text(&sample).ends_with("--alter --add-config min.insync.replicas=2 --topic loose"));
+    assert!(report(&sample).clients_work && sample.can_stop_node());
+    assert_eq!(sample.visible_to(Permissions { topic: &|name| name == "a", ..EVERYTHING }).problems, []);
+}
+
+#[test]
 fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_first() {
     let mut cluster = healthy();
     cluster.down.insert(2);

@@ -18,7 +18,8 @@ fn pair(in_sync: &[i32], partitions: u64, room_bytes: u64) -> Cluster {
 #[test]
 fn an_idle_witness_is_no_broker_and_lasts_by_the_rate_of_the_protected_topics() {
     let sample = pair(&[1, 2], 0, 36 * GB).with_topic("loose", &[9_000]).after_minutes(1);
-    assert!(sample.problems.is_empty() && sample.can_stop_node() && sample.brokers.len() == 2);
+    assert_eq!(sample.problems, [Problem::SingleCopy { topics: 1, topic: "loose".into() }]);
+    assert!(sample.can_stop_node() && sample.brokers.len() == 2);
     assert_eq!((report(&sample).partitions_without_spare, report(&sample).nodes[2].leads), (0, None));
     let witness = report(&sample).witness.unwrap();
     assert_eq!((witness.state, witness.lasts_ms), (WitnessState::Idle, Some(10 * HOUR_MS)));
