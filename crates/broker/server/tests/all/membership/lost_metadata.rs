@@ -69,6 +69,10 @@ fn a_replacement_leaves_the_damaged_log_of_the_only_controller_in_place() {
         let machine = Machine::new(network, 1, COMBINED, 1);
         stop_all([machine.start().await]).await;
         damage_segment(&machine);
+        let entries = machine.disk.process().list(Path::new(FOLDER)).expect("the disk works");
+        for snapshot in entries.iter().filter(|entry| entry.name.ends_with(".checkpoint")) {
+            overwrite(&machine, &snapshot.name, 0);
+        }
         let error = machine.try_start(replacing()).await.err().expect("no other node has the log");
         assert!(error.to_string().contains("no active controller responds"), "{error}");
         assert_eq!(folders(&machine).len(), 1);
