@@ -171,9 +171,10 @@ impl Features {
                 self.enable(feature);
             }
         }
-        // This check would delete an empty group without offsets, whose generations then begin again.
+        // These tasks would delete an empty group with its generation, and the old states of a share group. The checks need both.
         if self.has(Feature::TimeJump) {
             self.settings.push(("offsets.retention.check.interval.ms", "604800000"));
+            self.settings.push(("share.coordinator.state.topic.prune.interval.ms", "604800000"));
         }
         if self.has(Feature::Backfill) {
             self.settings.push(("producer.id.expiration.check.interval.ms", "500"));
