@@ -190,7 +190,7 @@ impl Erasures {
 
     async fn list(&self, connections: &mut Connections<'_>, broker: i32) -> Option<Vec<DescribedErasure>> {
         let response = connections.request(broker, &DescribeErasuresRequest::default(), 0).await?;
-        succeeded("DescribeErasures", response.error_code)?;
+        accepted("DescribeErasures", response.error_code, &[])?;
         response.erasures.iter().for_each(|listed| self.add_listing(broker, listed));
         Some(response.erasures)
     }
