@@ -35,8 +35,6 @@ impl Log {
     /// Returns the first copy of a batch that [`append`](Log::append) has rejected as out of order. Finds only batches of former leaders
     /// and [expected retries](Log::expect_late_retries). Can block on disk I/O.
     ///
-    /// The base offset is -1 if only the sequence numbers show the first copy, because the batch is deleted or too far behind.
-    ///
     /// # Errors
     /// Only a search fails: with `Leadership` if the log does not lead in this epoch afterwards, or with `Storage` if a segment is
     /// unreadable. The next call repeats the search.
@@ -50,18 +48,12 @@ impl Log {
             return Ok(None);
         };
         let searched = self.search_backwards(&mut earlier, retry);
-        let can_miss = self.can_search_miss();
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Leader, leader_epoch)?;
         searched?;
         let Some(current) = writer.producers.earlier_batches(retry) else { return Ok(None) };
         *current = earlier;
-        let unlocated = current.unlocated_duplicate(retry).filter(|_| can_miss);
-        Ok(current.duplicate(retry).or(unlocated).map(|duplicate| self.answer_duplicate(duplicate)))
-    }
-
-    fn can_search_miss(&self) -> bool {
-        self.log_start_offset() > 0 || self.config.load().compacted || self.size_bytes() > SEARCH_BYTES_MAX as u64
+        Ok(current.duplicate(retry).map(|duplicate| self.answer_duplicate(duplicate)))
     }
 
     fn search_backwards(&self, earlier: &mut EarlierBatches, retry: &BatchHeader) -> Result<(), StorageError> {

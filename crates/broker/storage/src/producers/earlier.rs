@@ -12,7 +12,6 @@ use std::collections::VecDeque;
 
 use protocol::records::BatchHeader;
 
-use super::is_sequence_after;
 use super::state::{Duplicate, RecordedBatch};
 
 /// A producer retries in order, so the search keeps this many of the batches that follow the last retry.
@@ -21,9 +20,6 @@ const FOUND_MAX: usize = 1024;
 /// The progress of the search for a producer's batches.
 #[derive(Clone, Debug)]
 pub(crate) struct EarlierBatches {
-    /// The end of the newest of these batches.
-    last_offset: i64,
-    last_sequence: i32,
     /// The search has not read the batches below this offset. 0 after the search has given up.
     unread_end: i64,
     /// The last sequence number below `unread_end`.
@@ -34,13 +30,7 @@ pub(crate) struct EarlierBatches {
 
 impl EarlierBatches {
     pub(super) fn up_to(last_offset: i64, last_sequence: i32) -> EarlierBatches {
-        EarlierBatches {
-            last_offset,
-            last_sequence,
-            unread_end: last_offset + 1,
-            unread_sequence: last_sequence,
-            found: VecDeque::new(),
-        }
+        EarlierBatches { unread_end: last_offset + 1, unread_sequence: last_sequence, found: VecDeque::new() }
     }
 
     /// Returns the end of the unread offsets, if they can contain the first copy of `retry`.
@@ -63,14 +53,6 @@ impl EarlierBatches {
         self.unread_sequence = batch.base_sequence.wrapping_sub(1) & i32::MAX;
         self.found.truncate(FOUND_MAX - 1);
         self.found.push_front(RecordedBatch::of(batch));
-    }
-
-    /// Returns a duplicate without a base offset if the sequence has passed all records of `retry`. A transaction can abort instead, which
-    /// is safe also if a coordinator from an old backup repeats an epoch.
-    pub(crate) fn unlocated_duplicate(&self, retry: &BatchHeader) -> Option<Duplicate> {
-        let is_passed = retry.base_sequence >= 0 && !is_sequence_after(retry.last_sequence(), self.last_sequence);
-        let duplicate = Duplicate { base_offset: -1, last_offset: self.last_offset, timestamp: -1 };
-        (is_passed && !retry.is_transactional()).then_some(duplicate)
     }
 
     pub(crate) fn give_up(&mut self) {

@@ -261,14 +261,15 @@ fn a_producer_can_continue_after_all_its_records_have_expired_and_after_a_power_
 }
 
 #[sim::test]
-fn the_retries_of_a_backfill_are_recognized_after_retention_and_a_power_failure() {
+fn no_retry_of_a_backfill_is_appended_after_retention_and_a_power_failure() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(HOUR_MS));
     let produce = |sequence| {
         let builder = BatchBuilder::new(0, Compression::None).producer(9, 0, sequence);
         builder.append(NOW_MS - 48 * HOUR_MS, None, None, &[]).build()
     };
-    for sequence in 0..5 {
+    // The batch with the sequence number 0 was overtaken.
+    for sequence in 1..6 {
         append(&log, produce(sequence));
     }
     dir.checkpoint().unwrap();
@@ -276,10 +277,11 @@ fn the_retries_of_a_backfill_are_recognized_after_retention_and_a_power_failure(
     assert_eq!(bounds(&log), (5, 5));
     machine.disk.lose_power(&SeededRandom::new(1));
     let (_dir, log) = machine.start(by_age(HOUR_MS));
-    assert!(log.append(produce(4), info()).unwrap().duplicate);
-    let find = |sequence| log.find_late_retry(&header(&produce(sequence)), info().leader_epoch).unwrap();
-    let found = [0, 3, 6].map(|sequence| find(sequence).map(|it| (it.base_offset, it.last_offset)));
-    assert_eq!(found, [Some((-1, 4)), Some((-1, 4)), None]);
+    assert!(log.append(produce(5), info()).unwrap().duplicate);
+    for retry in [0, 3].map(produce) {
+        assert!(log.find_late_retry(&header(&retry), info().leader_epoch).unwrap().is_none());
+        assert_eq!(log.append(retry, info()).unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
+    }
 }
 
 #[sim::test]

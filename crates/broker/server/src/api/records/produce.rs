@@ -373,11 +373,8 @@ async fn ready(partition: &Partition, bytes: usize) -> Option<Turn> {
 }
 
 fn accepted(index: i32, partition: &Partition, appended: &Appended) -> PartitionProduceResponse {
-    // Clients take this error for a success without an offset.
-    let error = if appended.base_offset < 0 { ErrorCode::DuplicateSequenceNumber } else { ErrorCode::None };
     PartitionProduceResponse {
         index,
-        error_code: error.code(),
         base_offset: appended.base_offset,
         log_append_time_ms: appended.log_append_time_ms,
         log_start_offset: partition.tier().map_or(appended.log_start_offset, |tier| tier.pointer.start),
@@ -489,8 +486,7 @@ impl Outcome {
     async fn settle(mut self, call: Call) -> Done {
         if !self.unacknowledged.acknowledged().await {
             let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-            let successes = [ErrorCode::None, ErrorCode::DuplicateSequenceNumber];
-            for partition in partitions.filter(|partition| successes.contains(&partition.error_code.into())) {
+            for partition in partitions.filter(|partition| partition.error_code == 0) {
                 *partition = refused(partition.index, ErrorCode::KafkaStorageError);
             }
         } else if self.has_followers() {

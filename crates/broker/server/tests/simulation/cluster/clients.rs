@@ -477,6 +477,19 @@ pub async fn send_request(
     request: ProduceRequest,
     version: i16,
 ) -> Option<PartitionProduceResponse> {
+    let produced = send_unchecked(connections, partition, request, version).await?;
+    let is_in_order = produced.error_code != ErrorCode::OutOfOrderSequenceNumber.code();
+    assert!(is_in_order, "the broker lost the record before a producer's next sequence number: partition={partition}");
+    Some(produced)
+}
+
+/// Like [`send_request`], but returns OUT_OF_ORDER_SEQUENCE_NUMBER of the newest leader.
+pub async fn send_unchecked(
+    connections: &mut Connections<'_>,
+    partition: i32,
+    request: ProduceRequest,
+    version: i16,
+) -> Option<PartitionProduceResponse> {
     let leader = connections.leader(partition).await?;
     let mut response =
         connections.request(leader.id, &ProduceRequest { timeout_ms: 2_000, ..request }, version).await?;
@@ -487,10 +500,6 @@ pub async fn send_request(
     if !is_in_order && leader.epoch < history.newest_leader(TOPIC, partition).0 {
         return None;
     }
-    assert!(
-        is_in_order,
-        "the broker lost the record before a producer's next sequence number: partition={partition} {leader:?}"
-    );
     Some(produced)
 }
 
