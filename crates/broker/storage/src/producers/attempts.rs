@@ -12,6 +12,8 @@ use super::state::Idleness;
 
 /// An attempt must outlast the pause before its retry, also with a tiny `producer.id.expiration.ms`.
 const EXPIRATION_MS_MIN: i64 = 10_000;
+/// A producer has given its oldest batch up if it starts its retries so often without it. No order of five batches in flight looks like that.
+const RESTARTS_MAX: u8 = 5;
 
 /// What a leader knows about the order of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,13 +31,25 @@ struct Attempt {
     sequence: i32,
     /// Whether the batch has failed permanently. Some clients then continue with their next sequence number.
     is_abandoned: bool,
+    /// The sequence number of the batch that has arrived last.
+    latest_sequence: i32,
+    /// How often the producer has gone back to a later batch since it sent this one.
+    restarts: u8,
     idleness: Idleness,
 }
 
 impl Attempt {
     fn of(batch: &BatchHeader, leader_epoch: i32) -> Attempt {
         let BatchHeader { producer_epoch: epoch, base_sequence: sequence, .. } = *batch;
-        Attempt { leader_epoch, epoch, sequence, is_abandoned: false, idleness: Idleness::ACTIVE }
+        Attempt {
+            leader_epoch,
+            epoch,
+            sequence,
+            is_abandoned: false,
+            latest_sequence: sequence,
+            restarts: 0,
+            idleness: Idleness::ACTIVE,
+        }
     }
 
     fn is_repeated_by(&self, batch: &BatchHeader) -> bool {
@@ -52,6 +66,19 @@ impl Attempt {
         let is_later = batch.producer_epoch == self.epoch && is_sequence_after(batch.base_sequence, self.sequence);
         !self.is_abandoned && (is_later || batch.producer_epoch < self.epoch)
     }
+
+    /// Notes a batch that this one holds back. kafka-python keeps its epoch when a batch has used up its retries.
+    fn note_held(&mut self, batch: &BatchHeader) -> Order {
+        if batch.producer_epoch == self.epoch {
+            self.restarts += u8::from(!is_sequence_after(batch.base_sequence, self.latest_sequence));
+            self.latest_sequence = batch.base_sequence;
+        }
+        if self.restarts < RESTARTS_MAX {
+            return Order::Doubtful;
+        }
+        *self = Attempt::of(batch, self.leader_epoch);
+        Order::Certain
+    }
 }
 
 /// The attempts by producer id.
@@ -62,11 +89,12 @@ impl Attempts {
     /// `is_next` says whether the batch continues the sequence in the log.
     pub(super) fn note(&mut self, batch: &BatchHeader, leader_epoch: i32, is_next: bool) -> Order {
         // Since an attempt in another leader epoch, the producer can have sent any batch to another leader.
-        let oldest = self.0.get(&batch.producer_id).filter(|oldest| oldest.leader_epoch == leader_epoch);
-        if oldest.is_some_and(|oldest| oldest.holds_back(batch)) {
-            return Order::Doubtful;
-        }
-        let is_expected = oldest.is_some_and(|oldest| oldest.is_repeated_by(batch) || oldest.is_skipped_by(batch));
+        let oldest = self.0.get_mut(&batch.producer_id).filter(|oldest| oldest.leader_epoch == leader_epoch);
+        let is_expected = match oldest {
+            Some(oldest) if oldest.holds_back(batch) => return oldest.note_held(batch),
+            Some(oldest) => oldest.is_repeated_by(batch) || oldest.is_skipped_by(batch),
+            None => false,
+        };
         self.0.insert(batch.producer_id, Attempt::of(batch, leader_epoch));
         if is_next || is_expected { Order::Certain } else { Order::Doubtful }
     }

@@ -278,6 +278,17 @@ fn a_failed_batch_holds_back_the_later_ones_but_a_failed_duplicate_does_not() {
 }
 
 #[test]
+fn a_batch_loses_its_place_after_five_rounds_of_retries_without_it() {
+    for mut producers in [Producers::default(), after([batch(0, 0, 1, 0)])] {
+        for _ in 0..2 {
+            attempts(&mut producers, [1]);
+            assert_eq!(attempts(&mut producers, [5, 4, 3, 2, 2, 3, 4]), [Doubtful; 7]);
+        }
+        assert_eq!(attempts(&mut producers, [3, 4, 3]), [Certain, Doubtful, Certain]);
+    }
+}
+
+#[test]
 fn a_repeated_batch_is_the_oldest_only_within_a_leader_epoch_and_a_producer_epoch() {
     let mut producers = Producers::default();
     for (leader_epoch, epoch) in [(0, 0), (2, 0), (2, 1)] {
