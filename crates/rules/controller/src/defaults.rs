@@ -1,9 +1,9 @@
 //! The defaults for replication follow the size of the cluster, unless the file of any node has a value. `docs/decisions/membership.md`
 //! has the reasons.
 
-use config::BrokerConfig;
 use config::keys::broker::*;
 use config::keys::{Key, OfBroker};
+use config::{BrokerConfig, Listener};
 use metadata::{Cluster, ConfigResource, Image, WITNESS_VERSION};
 use protocol::messages::{ConfigRecord, MetadataRecord};
 
@@ -40,10 +40,13 @@ pub fn default_replication_factor(config: &BrokerConfig, cluster: &Cluster) -> i
 }
 
 /// Returns the replication factor of an internal topic without a setting. A waiting client creates such a topic at the first broker,
-/// so the cluster expects a broker for each controller.
+/// so it waits for three brokers. Only a combined node that no other machine can join expects a broker for each controller.
 pub fn internal_replication_factor(config: &BrokerConfig, cluster: &Cluster) -> i16 {
-    let configured = config.node.voters.len().max(config.get(CONTROLLER_QUORUM_BOOTSTRAP_SERVERS).len());
-    replicas_for(cluster, configured.max(cluster.controllers().count()))
+    let is_local =
+        config.node.roles.controller && config.network.controller_listeners.iter().all(Listener::is_loopback);
+    let configured = config.node.voters.len().max(config.node.bootstrap_servers.len());
+    let controllers = configured.max(cluster.controllers().count());
+    replicas_for(cluster, if is_local { controllers } else { REPLICAS_MAX })
 }
 
 /// Fenced brokers count, because the placement outlasts their outage.

@@ -190,6 +190,16 @@ fn a_new_cluster_starts_with_one_transaction() {
 }
 
 #[test]
+fn an_internal_topic_gets_one_replica_only_if_no_other_machine_can_join() {
+    let factor = |host: &str| {
+        let listeners = format!("PLAINTEXT://127.0.0.1:9092,CONTROLLER://{host}:9093");
+        let cluster = TestCluster::new(1, &[("listeners", listeners.as_str())]);
+        internal_replication_factor(&cluster.config, &cluster.image().cluster)
+    };
+    assert_eq!(["127.0.0.1", "10.0.0.1"].map(factor), [1, 3]);
+}
+
+#[test]
 fn an_unchanged_controller_is_registered_once() {
     let mut cluster = TestCluster::new(0, &[]);
     let mut register = |incarnation: u8| {

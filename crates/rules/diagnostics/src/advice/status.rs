@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::report::{CONNECTION_BYTES_MAX, step};
-use super::{ReportedStep, printable};
+use super::{Command, ReportedStep, printable};
 use crate::problem::is_absent;
 use crate::{
-    Broker, BrokerState, Condition, Fault, Problem, Quorum, ReplicaFault, Sample, Severity, Witness, WitnessState,
+    Broker, BrokerState, Condition, Fault, Partition, Problem, Quorum, ReplicaFault, Sample, Severity, Witness,
+    WitnessState,
 };
 
 const PROBLEMS_MAX: usize = 100;
@@ -145,8 +146,22 @@ impl Sample {
                 .count(),
             problems: self.problems.iter().take(PROBLEMS_MAX).map(|it| self.reported(it, connection)).collect(),
             omitted: self.problems.len().saturating_sub(PROBLEMS_MAX),
-            advice: Vec::new(),
+            advice: Vec::from_iter(self.third_replica_advice(connection)),
         })
+    }
+
+    /// The third broker raises the default minimum to 2, also for the topics that two brokers have created.
+    fn third_replica_advice(&self, connection: &[String]) -> Option<String> {
+        if self.brokers.len() < 3 || self.witness.is_some() {
+            return None;
+        }
+        let needs_both = |partition: &Partition| partition.replicas == 2 && partition.in_sync_min == 2;
+        let topic = self.topics.iter().find(|topic| topic.partitions.iter().any(needs_both))?;
+        let rebalance = Command::new("rebalance", connection).option("--min-replicas", 3).flag("--execute");
+        Some(format!(
+            "Topic {} needs both of its replicas, so a restart of either stops `acks=all`. Give each topic three: {rebalance}",
+            printable(&topic.name)
+        ))
     }
 
     fn witness_status(&self, &Witness { id, state, disk, lasts_ms, .. }: &Witness) -> WitnessStatus {

@@ -50,8 +50,6 @@ fn the_defaults_grow_with_the_registered_brokers_and_a_single_replica_stays_writ
         assert_eq!(first.client().await.create_topic("early", 1).await, 0);
         servers.push(machines[2].start().await);
         assert_eq!(described(&machines[2]).await, ["2", "1"]);
-        find_coordinator(&machines[2]).await;
-        assert_eq!(replicas(first, "__consumer_offsets").await, 2);
         stop_all([machines[3].start().await]).await;
         assert_eq!(first.client().await.create_topic("late", 1).await, 0);
         assert_eq!(described(first).await, ["3", "2"]);
@@ -62,15 +60,14 @@ fn the_defaults_grow_with_the_registered_brokers_and_a_single_replica_stays_writ
 }
 
 #[test]
-fn an_internal_topic_waits_for_as_many_brokers_as_the_cluster_has_controllers() {
+fn an_internal_topic_waits_for_the_third_broker() {
     simulate(async |network| {
-        let roles = [(1, COMBINED), (2, COMBINED), (3, "controller"), (4, "broker")];
-        let machines = roles.map(|(number, roles)| unset(Machine::new(network, number, roles, 3)));
+        let machines = controller_and_brokers(network);
         let mut servers = start_all(&machines[..3]).await;
-        find_coordinator(&machines[0]).await;
+        find_coordinator(&machines[1]).await;
         servers.push(machines[3].start().await);
         find_coordinator(&machines[3]).await;
-        assert_eq!(replicas(&machines[0], "__consumer_offsets").await, 3);
+        assert_eq!(replicas(&machines[1], "__consumer_offsets").await, 3);
         stop_all(servers).await;
     });
 }

@@ -43,6 +43,15 @@ fn a_minimum_of_one_is_a_warning_that_delays_no_restart() {
 }
 
 #[test]
+fn three_brokers_advise_a_third_replica_for_a_topic_that_needs_both_of_two() {
+    let mut sample = Sample::clone(&healthy().sample());
+    assert!(report(&sample).advice.is_empty());
+    std::sync::Arc::make_mut(&mut sample.topics[1]).partitions[0].replicas = 2;
+    let advice = report(&sample).advice.concat();
+    assert!(advice.starts_with("Topic b needs both") && advice.ends_with("--min-replicas 3 --execute"), "{advice}");
+}
+
+#[test]
 fn two_dead_nodes_are_one_critical_problem_although_the_metadata_shows_only_the_first() {
     let mut cluster = healthy();
     cluster.down.insert(2);
