@@ -183,6 +183,7 @@ async fn a_snapshot_that_cannot_be_written_does_not_stop_the_quorum() {
     disk.heal();
     until_snapshot(&host, &node, "later").await;
     node.stop().await;
+    assert!(disk.files(".checkpoint.part").is_empty(), "a failed attempt keeps no space");
 }
 
 #[sim::test]

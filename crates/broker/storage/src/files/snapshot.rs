@@ -179,7 +179,9 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Snapshot>, FileError>
 /// # Errors
 /// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, content: &Bytes) -> Result<(), FileError> {
-    whole::store_by_way_of(disk, path, ".part", content)
+    let stored = whole::store_by_way_of(disk, path, ".part", content);
+    // The next snapshot has another name, so the remains of each attempt would keep a full disk full.
+    stored.inspect_err(|_| _ = disk.remove_file(&path.with_added_extension("part")))
 }
 
 #[cfg(test)]
