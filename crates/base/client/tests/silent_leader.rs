@@ -193,3 +193,11 @@ async fn a_client_leaves_an_isolated_broker_and_returns_to_an_old_epoch_only_aft
     change(&brokers, [Broker { unfenced: &[1], ..FIRST }, SILENT]);
     assert_eq!(leader(&mut cluster).await, Some(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_request_for_the_controller_leaves_an_isolated_broker() {
+    let (brokers, mut cluster) = start().await;
+    change(&brokers, [Broker { controller_id: -1, ..FIRST }, SUCCESSOR]);
+    assert!(cluster.describe_quorum().await.is_err(), "these brokers lack the API");
+    assert_eq!(cluster.any_connection().await.expect("both brokers run").origin().0, "10.0.0.2:9092");
+}

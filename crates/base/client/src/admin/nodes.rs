@@ -54,7 +54,7 @@ impl Cluster {
     /// Connects to any broker, because brokers forward requests. Controllers do not, so their client connects to the controller with
     /// this id, or else to the active controller (KIP-919).
     pub(super) async fn broker_or_controller(&mut self, id: Option<i32>) -> Result<Connection, ClientError> {
-        let any = self.any_connection().await?;
+        let any = self.current_connection().await?;
         if any.version::<MetadataRequest>(i16::MAX).is_ok() {
             return Ok(any);
         }
