@@ -20,7 +20,7 @@ use crate::clients::{GROUP, TOPIC};
 use crate::history::verified_batches;
 use crate::support::Client;
 
-const GROUP_KEY_TYPE: i8 = 0;
+pub const GROUP_KEY_TYPE: i8 = 0;
 const TRANSACTION_KEY_TYPE: i8 = 1;
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Most requests have this timeout, so that clients reach a new leader while the fault of the old leader lasts.
@@ -192,7 +192,7 @@ impl<'a> Connections<'a> {
     }
 
     /// All keys of a type have the same coordinator, because each internal topic has one partition.
-    async fn coordinator(&mut self, key_type: i8) -> Option<i32> {
+    pub async fn coordinator(&mut self, key_type: i8) -> Option<i32> {
         if let Some(known) = self.coordinators.get(&key_type) {
             return Some(*known);
         }

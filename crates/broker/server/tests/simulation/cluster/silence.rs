@@ -7,17 +7,19 @@ use host::threads::uptime;
 use net::Link;
 use protocol::ErrorCode;
 use protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use protocol::messages::{DescribeErasuresRequest, MetadataRequest, ProduceRequest};
+use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::{DescribeErasuresRequest, MetadataRequest, ProduceRequest, ShareFetchRequest};
 use sim::Process;
 use tokio::time::{sleep, timeout};
 
 use super::clients::{create_topic, log_start};
-use super::connections::{Connections, Leader};
+use super::connections::{Connections, GROUP_KEY_TYPE, Leader};
 use super::disks::quorum_state;
 use super::faults::Fault;
 use super::layout::Layout;
 use super::node::ip;
 use super::{CLIENTS, Cluster, simulate_faults};
+use crate::clients::fetch_offset;
 use crate::seeds::seeds;
 use crate::support::{fetch, produce};
 use crate::world::now_ms;
@@ -65,6 +67,23 @@ async fn served_reads(client: &mut Connections<'_>, broker: i32) -> Option<[bool
     let start = log_start(client, Leader { id: broker, epoch: -1 }, (TOPIC, broker - 1)).await;
     let erasures = client.request(broker, &DescribeErasuresRequest::default(), 0).await?;
     Some([led, followed, start.is_some(), erasures.error_code == 0])
+}
+
+/// Returns the errors of OffsetFetch, and of ShareFetch for the partition that the broker leads.
+async fn group_reads(client: &mut Connections<'_>, broker: i32) -> Option<[ErrorCode; 2]> {
+    let topic_id = client.describe(broker, TOPIC).await?.topic_id;
+    let partitions = vec![FetchPartition { partition_index: broker - 1, ..Default::default() }];
+    let request = ShareFetchRequest {
+        group_id: Some("late".to_owned()),
+        member_id: Some("late".to_owned()),
+        max_records: 1,
+        batch_size: 1,
+        topics: vec![FetchTopic { topic_id, partitions }],
+        ..Default::default()
+    };
+    let offsets = client.request(broker, &fetch_offset(), 7).await?;
+    let shared = client.request(broker, &request, 2).await?;
+    Some([offsets.error_code, shared.responses[0].partitions[0].error_code].map(ErrorCode::from))
 }
 
 impl Cluster<'_> {
@@ -207,6 +226,20 @@ fn an_isolated_leader_soon_rejects_writes_and_reads() {
         assert_eq!(answer, Some(ErrorCode::NotLeaderOrFollower));
         assert_eq!(cluster.served_reads(victim), [false; 4]);
         assert!(!cluster.names_controller(victim));
+    });
+}
+
+#[test]
+fn an_isolated_broker_rejects_the_reads_of_groups() {
+    scenario(Layout::of(1..=3, 1..=3), &[], |cluster| {
+        cluster.settle();
+        let victim = cluster
+            .with_client(async |client| client.retry(async |client| client.coordinator(GROUP_KEY_TYPE).await).await);
+        cluster.begin(Fault::Isolation, victim as usize - 1, 6 * SECOND);
+        cluster.run_for(4 * SECOND);
+        let errors =
+            cluster.with_client(async |client| client.retry(async |client| group_reads(client, victim).await).await);
+        assert_eq!(errors, [ErrorCode::NotCoordinator, ErrorCode::NotLeaderOrFollower]);
     });
 }
 
