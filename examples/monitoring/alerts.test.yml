@@ -291,7 +291,7 @@ tests:
           - exp_labels: {severity: critical, job: shop, instance: "a:9095"}
             exp_annotations:
               summary: "a:9095 reaches no controller and no follower"
-              description: "It rejects writes to partitions that can have another leader. Check its network, and whether the other nodes run."
+              description: "It rejects reads and writes of partitions that can have another leader. Check its network, and whether the other nodes run."
 
   - interval: 1m
     input_series:

@@ -110,7 +110,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} reaches no controller and no follower"
-          description: "It rejects writes to partitions that can have another leader. Check its network, and whether the other nodes run."
+          description: "It rejects reads and writes of partitions that can have another leader. Check its network, and whether the other nodes run."
 
       - alert: YeoulNodeWaitsForControllers
         expr: yeoul_controller_blank == 1 or kafka_server_kafkaserver_brokerstate == 1
