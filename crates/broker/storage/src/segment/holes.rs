@@ -130,12 +130,13 @@ impl HoleScan {
     }
 
     fn skip_damage(&mut self, batches: &mut Verified<'_>) -> Result<(), SegmentError> {
-        let crc = BatchHeader::parse(batches.bytes(HEADER_BYTES)?).ok().map(|header| header.crc);
-        let is_guessed = batches.skip_damaged(self.offsets.end)?.is_none();
+        let header = BatchHeader::parse(batches.bytes(HEADER_BYTES)?).ok();
+        let lacks_length = header.map_or(Ok(true), |header| batches.precedes_false_header(&header))?;
+        let is_guessed = lacks_length || batches.skip_damaged(self.offsets.end)?.is_none();
         if is_guessed {
             batches.seek_header()?;
         }
-        self.add_hole(batches.position(), crc);
+        self.add_hole(batches.position(), header.map(|header| header.crc));
         self.is_guessed |= is_guessed;
         Ok(())
     }

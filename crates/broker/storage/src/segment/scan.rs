@@ -254,6 +254,19 @@ impl<'a> Verified<'a> {
         Ok(Some((header, self.window.get(position, header.size_in_bytes())?)))
     }
 
+    /// Returns whether the length of the batch leads to a header that has neither the next offset nor a valid checksum.
+    pub(super) fn precedes_false_header(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
+        let end = self.window.end.min(self.position + header.size_in_bytes() as u64);
+        let Ok(next) = BatchHeader::parse(self.window.get(end, HEADER_BYTES)?) else { return Ok(false) };
+        if next.base_offset == header.next_offset() {
+            return Ok(false);
+        }
+        let current = std::mem::replace(&mut self.position, end);
+        let is_valid = matches!(self.next_bounded()?, Some(Ok(_)));
+        self.position = current;
+        Ok(!is_valid)
+    }
+
     /// Returns whether zeros follow the batch, like the reserved space after the last one.
     pub(super) fn precedes_zeros(&mut self, header: &BatchHeader) -> Result<bool, SegmentError> {
         let after = self.window.get(self.position + header.size_in_bytes() as u64, HEADER_BYTES)?;
@@ -273,50 +286,49 @@ impl<'a> Verified<'a> {
 
 impl Segment {
     /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches. If damage
-    /// hides the later batches, takes their epochs from `former`, or else from the batches between the holes.
+    /// hides later batches, reads the batches between the holes, and takes the epochs within a hole from `former`.
     pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs, former: &[EpochStart]) -> Result<(), SegmentError> {
-        let Some(hidden) = self.add_epochs_within(0..self.size(), epochs)? else { return Ok(()) };
-        let known = Vec::from_iter(former.iter().filter(|start| hidden.contains(&start.start_offset)));
-        if known.is_empty() {
-            return self.add_epochs_after_holes(hidden.start, epochs);
+        let (size, end_offset) = self.extent();
+        // A damaged length can lead to bytes that only resemble a header.
+        let mut unverified = epochs.clone();
+        if self.add_epochs_within(0..size, &mut unverified)? {
+            *epochs = unverified;
+            return Ok(());
         }
-        for start in known {
-            epochs.assign(start.epoch, start.start_offset);
-        }
-        Ok(())
-    }
-
-    fn add_epochs_after_holes(&self, from: i64, epochs: &mut LeaderEpochs) -> Result<(), SegmentError> {
-        let mut scan = HoleScan::new(self.size(), self.base_offset..self.next_offset(), self.base_offset);
+        let mut scan = HoleScan::new(size, self.base_offset..end_offset, self.base_offset);
         while scan.step(self)? > 0 {}
-        let holes = scan.finish(self).holes;
-        let ends = holes.iter().skip(1).map(|hole| hole.positions.start).chain([self.size()]);
-        for (hole, end) in holes.iter().zip(ends).filter(|(hole, _)| hole.offsets.end >= from) {
-            self.add_epochs_within(hole.positions.end..end, epochs)?;
+        let mut position = 0;
+        for hole in scan.finish(self).holes {
+            self.add_epochs_within(position..hole.positions.start, epochs)?;
+            if let Ok(first) = self.header_at(hole.positions.start)?
+                && hole.offsets.contains(&first.base_offset)
+                && epochs.latest().is_none_or(|latest| latest.epoch < first.partition_leader_epoch)
+            {
+                epochs.assign(first.partition_leader_epoch, first.base_offset);
+            }
+            for start in former.iter().filter(|start| hole.offsets.contains(&start.start_offset)) {
+                epochs.assign(start.epoch, start.start_offset);
+            }
+            position = hole.positions.end;
         }
-        Ok(())
+        self.add_epochs_within(position..size, epochs).map(drop)
     }
 
-    /// Returns the remaining offsets of the segment if a damaged header hides them.
-    fn add_epochs_within(
-        &self,
-        positions: Range<u64>,
-        epochs: &mut LeaderEpochs,
-    ) -> Result<Option<Range<i64>>, SegmentError> {
+    /// Returns whether the headers lead to the end of the range.
+    fn add_epochs_within(&self, positions: Range<u64>, epochs: &mut LeaderEpochs) -> Result<bool, SegmentError> {
         let mut headers = Headers::new(self, positions.start, positions.end)?.with_read_ahead();
         let mut read = || match headers.next() {
             Err(SegmentError::Corrupt { .. }) => Ok(None),
             next => next.map(|next| next.map(|(_, header)| header)),
         };
-        let (mut ahead, mut read_end) = ([read()?, read()?, read()?], self.base_offset);
+        let mut ahead = [read()?, read()?, read()?];
         while let [Some(batch), next, after] = ahead {
-            read_end = batch.next_offset();
             let previous_epoch = epochs.latest().map(|latest| latest.epoch);
             let neighbors = Neighbors { previous_epoch, next: [next, after], ..Neighbors::default() };
             epochs.assign(neighbors.leader_epoch(&batch), batch.base_offset);
             ahead = [next, after, read()?];
         }
-        Ok((headers.position() < positions.end).then(|| read_end..self.next_offset()))
+        Ok(headers.position() == positions.end)
     }
 
     /// Returns the header of the batch at a position, or what is wrong with it.

@@ -542,8 +542,8 @@ fn a_start_repairs_a_checkpoint_before_a_second_bit_flips() {
 
 #[sim::test]
 fn a_rebuilt_epoch_file_has_the_epochs_behind_a_damaged_length() {
-    // A length that ends at the imitation of a header would make the skipped batches a part of the hole.
-    for bit in [(11, 0), (9, 0), (8, 7)] {
+    // Some of these lengths end within a later value, whose bytes resemble a header.
+    for bit in (64..96).map(|bit| (bit / 8, bit % 8)) {
         let stopped = Stopped::after(id("t", 0), |dir, log| {
             fetch_in(log, 4, &[0, 1, 2]);
             fetch_in(log, 5, &[3]);
