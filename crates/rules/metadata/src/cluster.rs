@@ -113,7 +113,7 @@ impl Cluster {
         if record.features.iter().any(|feature| marks_witness(&feature.name, feature.min_supported_version)) {
             self.witness = Some(record.broker_id);
         }
-        self.brokers.insert_mut(record.broker_id, Arc::new(record.clone()));
+        self.update_broker(record.clone());
     }
 
     pub(crate) fn unregister_broker(&mut self, record: &UnregisterBrokerRecord) -> Result<(), ApplyError> {

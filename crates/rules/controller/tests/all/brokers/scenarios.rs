@@ -176,6 +176,18 @@ fn after_a_power_failure_of_all_brokers_the_election_is_clean_only_with_previous
 }
 
 #[test]
+fn an_unfenced_registration_from_a_snapshot_of_apache_kafka_proves_no_older_epoch() {
+    let mut shell = three_replicas();
+    assert_eq!(fenced_at(&mut shell, 9000), [1, 2, 3]);
+    let epoch = shell.epoch(2);
+    assert_eq!(shell.register(&registration(2, 98, epoch)).error_code, 0);
+    let registered = RegisterBrokerRecord::clone(shell.image().cluster.broker(2).unwrap());
+    shell.cluster.apply(&[RegisterBrokerRecord { fenced: false, ..registered }.into()]);
+    let features = &shell.image().cluster.broker(2).unwrap().features;
+    assert!(features.iter().all(|feature| !feature.name.starts_with(metadata::CLEAN_SINCE)));
+}
+
+#[test]
 fn the_epoch_before_a_registration_keeps_a_replica_eligible_until_the_broker_is_unfenced() {
     for (is_unfenced, has_records, is_eligible) in [(false, true, true), (true, true, false), (false, false, false)] {
         let mut shell = three_replicas();
