@@ -41,19 +41,28 @@ pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 /// Truncates followers of broker `leader`, in the background.
 pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
     let (copies, others): (Truncations, _) = truncations.into_iter().partition(|(_, it)| it.cut == Cut::NewCopy);
-    tokio::spawn(run(others));
+    tokio::spawn(run(Arc::clone(node), leader, others));
     for (replica, truncation) in copies {
         tokio::spawn(start_new_copy(Arc::clone(node), leader, replica, truncation));
     }
 }
 
-/// Waits until the leader is whole, because the follower can have the last copy of a damaged record. Apache Kafka cannot tell.
+/// Checks that the leader is whole, because the follower can have the last copy of a damaged record. Apache Kafka cannot tell.
+async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Result<(), ErrorCode> {
+    let log = replica.log();
+    match offers::verify(node, leader, replica.id, log.log_start_offset()..log.acknowledged_end()).await {
+        Err(ErrorCode::UnsupportedVersion) => Ok(()),
+        verified => verified,
+    }
+}
+
+/// Waits until the leader is whole.
 async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>, truncation: Truncation) {
     let mut has_warned = false;
     while replica.is_in_epoch(truncation.leader_epoch) {
         let log = replica.log();
-        match offers::verify(&node, leader, replica.id, log.log_start_offset()..log.acknowledged_end()).await {
-            Ok(()) | Err(ErrorCode::UnsupportedVersion) => return run(vec![(replica, truncation)]).await,
+        match verify_leader(&node, leader, &replica).await {
+            Ok(()) => return run(node, leader, vec![(replica, truncation)]).await,
             Err(error) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
                 partition = %log.id(), leader, error = error.name(),
                 "the follower must copy its log again, and waits until the leader can read all records. See `yeoul scrub --status`"
@@ -65,7 +74,7 @@ async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>
 }
 
 /// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
-async fn run(mut truncations: Truncations) {
+async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
     truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
     let mut has_warned = false;
     while !truncations.is_empty() {
@@ -76,7 +85,7 @@ async fn run(mut truncations: Truncations) {
             return;
         };
         (truncations, has_warned) = (unsaved, true);
-        truncate(saved).await;
+        truncate(&node, leader, saved).await;
         tokio::time::sleep(RETRY * u32::from(!truncations.is_empty())).await;
     }
 }
@@ -108,7 +117,7 @@ fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bo
 }
 
 /// Repeats the truncations until they succeed or their leader epochs end.
-async fn truncate(truncations: Truncations) {
+async fn truncate(node: &Node, leader: i32, truncations: Truncations) {
     let mut has_warned = false;
     loop {
         let attempt = truncations.clone();
@@ -116,7 +125,7 @@ async fn truncate(truncations: Truncations) {
             Ok(Ok(())) => break,
             Ok(Err(AppendError::Storage(error))) if error.is_damaged_batch() => {
                 tracing::warn!(%error, "a truncation waits for a repair. Without one, the follower copies its log again");
-                return truncate_separately(truncations).await;
+                return truncate_separately(node, leader, truncations).await;
             }
             Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => {
                 tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
@@ -129,13 +138,22 @@ async fn truncate(truncations: Truncations) {
 }
 
 /// Repeats each truncation alone, so that a damaged log delays no other.
-async fn truncate_separately(mut truncations: Truncations) {
+async fn truncate_separately(node: &Node, leader: i32, mut truncations: Truncations) {
     for retries in 0.. {
-        let attempt = move || {
-            truncations.retain(|(replica, truncation)| truncate_or_discard(replica, *truncation, retries).is_err());
-            truncations
-        };
-        truncations = quorum::spawn_blocking(attempt).await.unwrap_or_default();
+        for (replica, truncation) in std::mem::take(&mut truncations) {
+            let may_discard = retries >= REPAIR_RETRIES && can_copy_again(node, leader, &replica).await;
+            let follower = Arc::clone(&replica);
+            let attempt = move || truncate_or_discard(&follower, truncation, may_discard);
+            let Ok(Err(error)) = quorum::spawn_blocking(attempt).await else { continue };
+            if retries == REPAIR_RETRIES {
+                tracing::error!(
+                    %error,
+                    "the follower keeps its damaged log until min.insync.replicas other replicas are in sync, and the leader has \
+                     all records. Start all brokers, or add a replica with `yeoul reassign-partitions`. See `yeoul scrub --status`"
+                );
+            }
+            truncations.push((replica, truncation));
+        }
         if truncations.is_empty() {
             return;
         }
@@ -143,21 +161,24 @@ async fn truncate_separately(mut truncations: Truncations) {
     }
 }
 
+/// A witness has no history to copy.
+async fn can_copy_again(node: &Node, leader: i32, replica: &LocalReplica) -> bool {
+    let follows_witness = node.quorum.image().image.cluster.witness() == Some(leader);
+    !follows_witness && !replica.is_electable() && verify_leader(node, leader, replica).await.is_ok()
+}
+
 /// No replica can repair a batch that only this follower has. Blocks on disk I/O.
-fn truncate_or_discard(replica: &Arc<LocalReplica>, truncation: Truncation, retries: u64) -> Result<(), AppendError> {
+fn truncate_or_discard(
+    replica: &Arc<LocalReplica>,
+    truncation: Truncation,
+    may_discard: bool,
+) -> Result<(), AppendError> {
     match execute(&vec![(Arc::clone(replica), truncation)]) {
         Err(AppendError::Storage(error)) if error.is_damaged_batch() && replica.is_electable() => {
             replica.withdraw();
-            if retries == REPAIR_RETRIES {
-                tracing::error!(
-                    %error,
-                    "the follower keeps its damaged log until min.insync.replicas other replicas are in sync. Start all brokers, or \
-                     add a replica with `yeoul reassign-partitions`"
-                );
-            }
             return Err(error.into());
         }
-        Err(AppendError::Storage(error)) if error.is_damaged_batch() && retries >= REPAIR_RETRIES => {
+        Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
             let directory = replica.directory();
             let _truncating = directory.truncating.lock();
             discard(&replica.log(), &directory, truncation.leader_epoch)?;
@@ -238,9 +259,10 @@ pub(crate) fn complete(
 ) -> Result<(), AppendError> {
     if log.fence_truncations(known.leader_epoch) {
         let _truncating = directory.truncating.lock();
+        let may_discard = !known.has_committed_records(node_id) && known.brokers_in_sync().next().is_some();
         // This removes no further records.
         match log.truncate(i64::MAX, known.leader_epoch) {
-            Err(AppendError::Storage(error)) if error.is_damaged_batch() && !known.has_committed_records(node_id) => {
+            Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
                 discard(log, directory, known.leader_epoch)?;
             }
             truncated => truncated?,
