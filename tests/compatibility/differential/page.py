@@ -67,7 +67,7 @@ these values. Apache Kafka uses 1 for both, and three replicas for internal topi
 ISOLATED = """
 An [isolated or resumed broker](../cluster.md#an-isolated-broker) differs too. Apache Kafka answers from its old state. Yeoul returns
 `NOT_LEADER_OR_FOLLOWER` for Fetch, ShareFetch, ListOffsets and OffsetForLeaderEpoch, and `NOT_COORDINATOR` for OffsetFetch.
-It keeps no fetch session, and its Metadata names no controller.
+It keeps no fetch session.
 """
 
 

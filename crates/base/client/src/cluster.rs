@@ -456,7 +456,7 @@ impl Cluster {
     pub(crate) async fn topic_names(&mut self, ids: &[Uuid]) -> Result<Vec<(Uuid, String)>, ClientError> {
         let by_id = |id: &Uuid| MetadataRequestTopic { topic_id: *id, name: None };
         let topics = Some(ids.iter().map(by_id).collect());
-        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..MetadataRequest::default() };
+        let request = MetadataRequest { topics, ..metadata_request(None, false) };
         let response = self.best_answer(&request, self.retry_deadline()).await?.1.metadata;
         let there = response.topics.into_iter().filter(|topic| topic.error_code == 0);
         Ok(there.filter_map(|topic| Some((topic.topic_id, topic.name?))).collect())

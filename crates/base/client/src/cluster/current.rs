@@ -27,7 +27,12 @@ fn outdated() -> ClientError {
 pub(super) fn metadata_request(topics: Option<&[String]>, may_create: bool) -> MetadataRequest {
     let named = |name: &String| MetadataRequestTopic { name: Some(name.clone()), ..MetadataRequestTopic::default() };
     let topics = topics.map(|topics| topics.iter().map(named).collect());
-    MetadataRequest { topics, allow_auto_topic_creation: may_create, ..MetadataRequest::default() }
+    MetadataRequest {
+        topics,
+        allow_auto_topic_creation: may_create,
+        confirm_controller: true,
+        ..MetadataRequest::default()
+    }
 }
 
 pub(super) async fn ask(

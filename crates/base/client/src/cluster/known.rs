@@ -19,7 +19,7 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    /// A broker of Yeoul names no controller while it can have missed changes.
+    /// With `confirm_controller`, a broker of Yeoul names no controller while it can have missed changes.
     pub(super) fn is_confirmed(&self) -> bool {
         self.metadata.controller_id >= 0
     }

@@ -91,8 +91,8 @@ fn creates_topics(broker: &Broker, request: &MetadataRequest) -> bool {
 }
 
 fn respond(broker: &Broker, call: &Call, request: &MetadataRequest) -> MetadataResponse {
-    // If the response names no controller, Yeoul's client asks other brokers.
-    let may_be_outdated = health::may_be_outdated(&broker.node);
+    // If the response names no controller, Yeoul's client asks other brokers. Other admin clients would wait, so they get one.
+    let may_be_outdated = request.confirm_controller && health::may_be_outdated(&broker.node);
     let committed = broker.node.published();
     let (access, creates_topics) = (call.access(broker), creates_topics(broker, request));
     let view =

@@ -92,8 +92,13 @@ impl Cluster<'_> {
     }
 
     fn names_controller(&mut self, broker: i32) -> bool {
-        let ask = async |client: &mut Connections<'_>| client.request(broker, &MetadataRequest::default(), 12).await;
-        self.with_client(async |client| client.retry(ask).await).controller_id >= 0
+        let [for_others, for_own_client] = [false, true].map(|confirm_controller| {
+            let request = MetadataRequest { confirm_controller, ..MetadataRequest::default() };
+            let ask = async |client: &mut Connections<'_>| client.request(broker, &request, 12).await;
+            self.with_client(async |client| client.retry(ask).await).controller_id >= 0
+        });
+        assert!(for_others, "the admin clients of other projects wait for a controller");
+        for_own_client
     }
 
     /// Kills all other nodes, and gives the survivor the time to notice that.
