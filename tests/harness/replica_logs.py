@@ -28,6 +28,11 @@ def records_in(data):
     return [Record(record.offset, record.key, record.value) for batch in MemoryRecords(data) for record in batch]
 
 
+def offset_after(data):
+    """The offset that follows a sequence of batches, even if compaction has removed its last records."""
+    return max(batch.next_offset for batch in MemoryRecords(data))
+
+
 def directory_of(node, topic, index):
     """The directory of a replica, in any log directory of the node."""
     (directory,) = [path for parent in str(node.properties()["log.dirs"]).split(",") if (path := Path(parent, f"{topic}-{index}")).exists()]

@@ -5,7 +5,7 @@ import time
 from tests.harness.batch import batch, record
 from tests.harness.checks import Failure, check
 from tests.harness.clusters import error_of
-from tests.harness.replica_logs import records_in
+from tests.harness.replica_logs import offset_after, records_in
 
 EARLIEST, LATEST = -2, -1
 PREFERRED, UNCLEAN = 0, 1
@@ -88,9 +88,9 @@ class Topic:
     def records(self):
         """All records that a consumer can read now."""
         found, offset = [], self.offset(EARLIEST)
-        while records := records_in(expect(self.at_leader(lambda node: self.fetch(node, offset)))["records"]):
-            found += records
-            offset = records[-1].offset + 1
+        while batches := expect(self.at_leader(lambda node: self.fetch(node, offset)))["records"]:
+            found += records_in(batches)
+            offset = offset_after(batches)
         return found
 
     def check_values(self, values, start=0):

@@ -232,7 +232,8 @@ fn a_follower_copies_the_values_again_that_compaction_has_replaced_with_truncate
         produce_keys(&mut client, 0..3).await;
         stop_all(servers.pop()).await;
         produce_keys(&mut client, 3..7).await;
-        while offsets(&mut client).await[0] < 3 {
+        // The first batch of a leader epoch can keep its header.
+        while offsets(&mut client).await.contains(&2) {
             sleep(SECOND).await;
         }
         stop_all(servers.pop()).await;
