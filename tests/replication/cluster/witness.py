@@ -18,6 +18,7 @@ from tests.harness.mounts import small_tmpfs
 from tests.harness.replica_logs import directory_of
 from tests.replication.cluster import topics
 from tests.replication.cluster.admin import run_tool
+from tests.replication.cluster.damage import SMALL_SEGMENTS, VALUES, damage, scrub
 from tests.replication.cluster.failover import Member
 from tests.replication.cluster.topics import EARLIEST, LATEST, NO_LEADER, PREFERRED, expect, retried
 from tests.replication.cluster.transactions import RawProducer, check_committed, write
@@ -35,8 +36,8 @@ PRODUCER_ID = 1_000_000
 class Topic(topics.Topic):
     """Its writes repeat like those of an idempotent producer, because a witness on a busy machine can join late."""
 
-    def __init__(self, cluster, name, replicas=(1, 2)):
-        super().__init__(cluster, name, list(replicas))
+    def __init__(self, cluster, name, replicas=(1, 2), configs=None):
+        super().__init__(cluster, name, list(replicas), configs)
         self.written = []
 
     def send(self, node, value):
@@ -132,6 +133,23 @@ def lost_disk(cluster):
     cluster[1].spawn("--replace")
     topic.restore_preferred_leader()
     topic.check_values("abcdef")
+
+
+def damaged_broker(cluster):
+    """a broker repairs a new record from the witness, and an old one from the other broker"""
+    topic = Topic(cluster, "damaged", configs=SMALL_SEGMENTS)
+    topic.write(*VALUES[:10])
+    cluster[2].kill()
+    topic.write(*VALUES[10:])
+    cluster[1].stop()
+    for offset in (1, 15):
+        damage(cluster[1], topic, offset)
+    cluster.start(1)
+    topic.wait_for(leader=1)
+    expect_exit(scrub(topic), 1, "Broker 2 may have the last copy")
+    cluster.start()
+    cluster.until(lambda: scrub(topic)[0] == 0, "the replica is whole")
+    topic.check_values(VALUES)
 
 
 def lost_history(cluster):
@@ -371,5 +389,5 @@ def continue_through_kills(client, topic):
 
 
 SCENARIOS = [each_node_fails, hidden_witness, deleted_records, lost_disk]
-DISK_SCENARIOS = [full_broker, lost_history, new_disk, lost_topic_id, full_witness]
+DISK_SCENARIOS = [full_broker, damaged_broker, lost_history, new_disk, lost_topic_id, full_witness]
 SETUP_SCENARIOS = [fenced_brokers, wrong_roles, second_witness, apache_kafka_node, kafka_tools, clients]

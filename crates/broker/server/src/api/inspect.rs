@@ -82,9 +82,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         }
         Kind::Reading => Ok(sampling::answer_reading(broker).await),
         kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
-        // The missing history of a witness would look like deleted records.
-        Kind::Offer if broker.node.is_witness() => Err(ErrorCode::ReplicaNotAvailable),
-        Kind::Offer => offers::answer(&broker.partitions.served, request.payload).await,
+        Kind::Offer => offers::answer(&broker.node, &broker.partitions.served, request.payload).await,
         Kind::SchemaFeed => schemas::feed::answer(broker, request.payload).await,
         Kind::SchemaWrite => {
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;

@@ -75,13 +75,23 @@ pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: R
     Ok(())
 }
 
-/// Answers the request of another broker.
-pub(crate) async fn answer(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
+/// Answers the request of another broker. A witness refuses [`Wanted::FirstHole`], so that it never passes for a whole log.
+pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let read = |mut request: Reader| Ok::<_, DecodeError>((request.uuid()?, request.i32()?, request.i64()?));
     let valid = read(Reader::new(request)).ok().filter(|(_, _, offset)| *offset < i64::MAX);
     let (topic_id, number, offset) = valid.ok_or(ErrorCode::InvalidRequest)?;
     let partition = served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
+    if node.is_witness() {
+        if offset < 0 {
+            return Err(ErrorCode::ReplicaNotAvailable);
+        }
+        // The missing history would otherwise look like a gap from compaction.
+        let first_offset = partition.log.epochs().first().map_or(i64::MAX, |first| first.start_offset);
+        if offset < first_offset {
+            return response(LACKS, &first_offset.to_be_bytes());
+        }
+    }
     let offer = move || match (offset < 0).then(|| partition.log.holes().first().cloned()).flatten() {
         Some(hole) => Ok(Offer::DamagedBelow(hole.start)),
         None => partition.log.offer(offset),

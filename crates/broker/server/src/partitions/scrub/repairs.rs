@@ -142,7 +142,8 @@ impl Attempt<'_> {
     /// Advances the repair. An offset is lost only if each replica says so, because a silent one can have the last copy.
     async fn ask_replicas(&self, repair: &mut Repair, offset: i64) -> Result<(), Obstacle> {
         let (node, isr) = (&self.scrubber.node, &self.known.isr);
-        let mut others = Vec::from_iter(self.known.replicas.iter().copied().filter(|id| *id != node.id));
+        let witness = node.quorum.image().image.cluster.witness().filter(|id| self.known.has_committed_records(*id));
+        let mut others = Vec::from_iter(self.known.replicas.iter().copied().chain(witness).filter(|id| *id != node.id));
         others.sort_by_key(|id| !isr.contains(id));
         let (mut lost_below, mut silent) = (i64::MAX, None);
         for broker in others {
@@ -153,6 +154,12 @@ impl Attempt<'_> {
                 Some(below) => lost_below = lost_below.min(below),
                 None => silent = silent.or(Some(broker)),
             }
+        }
+        if let Some(witness) = witness.filter(|id| silent == Some(*id)) {
+            return Err(format!(
+                "Witness {witness} may have the last copy, but it does not send it. Start it. If its disk is lost, start it with \
+                 empty directories and `--replace`"
+            ));
         }
         if let Some(broker) = silent {
             return Err(format!(
