@@ -1,6 +1,6 @@
 //! The outcomes of transactions. Producers, consumers, markers and committed offsets must all show the same outcome.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -17,30 +17,34 @@ struct Outcome {
     known: Option<(bool, String)>,
 }
 
-/// The index of an outcome is the number of its transaction.
 #[derive(Default)]
-pub struct Outcomes(RefCell<Vec<Outcome>>);
+pub struct Outcomes {
+    by_number: RefCell<Vec<Outcome>>,
+    /// Whether a broker with a tier has returned from a snapshot during an outage of the others, which is outside the fault model.
+    /// Its coordinator can then repeat an old marker, in a log that has forgotten the producer.
+    pub allows_old_markers: Cell<bool>,
+}
 
 impl Outcomes {
     /// Returns the number of a new transaction.
     pub fn begin(&self, is_version_1: bool) -> usize {
-        let mut outcomes = self.0.borrow_mut();
+        let mut outcomes = self.by_number.borrow_mut();
         outcomes.push(Outcome { is_version_1, ..Outcome::default() });
         outcomes.len() - 1
     }
 
     pub fn request_commit(&self, number: usize) {
-        self.0.borrow_mut()[number].is_commit_requested = true;
+        self.by_number.borrow_mut()[number].is_commit_requested = true;
     }
 
     /// Returns `None` if the producer has requested a commit, but nothing has shown the outcome.
     pub fn is_committed(&self, number: usize) -> Option<bool> {
-        let Outcome { is_commit_requested, known, .. } = &self.0.borrow()[number];
+        let Outcome { is_commit_requested, known, .. } = &self.by_number.borrow()[number];
         known.as_ref().map(|(is_committed, _)| *is_committed).or((!is_commit_requested).then_some(false))
     }
 
     pub fn add(&self, number: usize, is_committed: bool, evidence: &str) {
-        let Outcome { is_commit_requested, known, .. } = &mut self.0.borrow_mut()[number];
+        let Outcome { is_commit_requested, known, .. } = &mut self.by_number.borrow_mut()[number];
         assert!(
             *is_commit_requested || !is_committed,
             "transaction {number} is open or aborted, but {evidence} shows a commit"
@@ -106,9 +110,15 @@ impl<'a> TransactionReader<'a> {
     /// Updates the state of a batch's producer, and returns the transaction that was open before.
     fn advance(&mut self, header: &BatchHeader, open_transaction: Option<usize>, place: &str) -> Option<usize> {
         let epoch = header.producer_epoch;
+        let known = self.producers.get(&header.producer_id);
+        let is_old_and_idle = known.is_some_and(|known| epoch < known.epoch && known.open_transaction.is_none());
+        if header.is_control() && is_old_and_idle && self.outcomes.allows_old_markers.get() {
+            return None;
+        }
         let before = self.producers.insert(header.producer_id, ProducerState { epoch, open_transaction })?;
         // With transaction version 2, a marker has a newer epoch than its records.
-        let is_version_2 = before.open_transaction.is_some_and(|number| !self.outcomes.0.borrow()[number].is_version_1);
+        let is_version_2 =
+            before.open_transaction.is_some_and(|number| !self.outcomes.by_number.borrow()[number].is_version_1);
         let epoch_min = before.epoch + i16::from(header.is_control() && is_version_2);
         assert!(epoch >= epoch_min, "the batch at {place} has the old epoch {epoch}, expected {epoch_min} or newer");
         before.open_transaction
@@ -117,7 +127,7 @@ impl<'a> TransactionReader<'a> {
 
 mod tests {
     use protocol::compression::Compression;
-    use protocol::records::BatchBuilder;
+    use protocol::records::{BatchBuilder, end_txn_marker};
 
     use super::*;
 
@@ -141,6 +151,15 @@ mod tests {
         outcomes.request_commit(number);
         TransactionReader::new(&outcomes, 0).read(&record(number, 0), Some(Vec::new()));
         TransactionReader::new(&outcomes, 1).read(&record(number, 0), Some(vec![aborted]));
+    }
+
+    #[test]
+    #[should_panic(expected = "has the old epoch 2, expected 3")]
+    fn an_allowed_old_marker_excuses_no_zombie() {
+        let outcomes = Outcomes { allows_old_markers: Cell::new(true), ..Outcomes::default() };
+        let mut reader = TransactionReader::new(&outcomes, 0);
+        reader.read(&[3, 1].map(|epoch| end_txn_marker(0, 7, epoch, false, 0)).concat().into(), None);
+        reader.read(&record(outcomes.begin(false), 2), None);
     }
 
     #[test]
