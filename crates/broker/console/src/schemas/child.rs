@@ -26,6 +26,8 @@ use sql::confinement::{isolate_thread, limit_process};
 pub const SCHEMA_CHILD: &str = "yeoul-schemas";
 /// It includes the stack.
 pub(super) const MEMORY_BYTES_MAX: u64 = 512 << 20;
+/// The stack, and twice the need of a Protobuf schema with 20,000 fields.
+const MEMORY_BYTES_MIN: u64 = 96 << 20;
 const STACK_BYTES: usize = 32 << 20;
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 const JSON_BYTES_MAX: usize = 8 << 20;
@@ -69,6 +71,11 @@ pub(crate) enum Output {
     Example,
 }
 
+/// Returns the memory limit in bytes for a shared parser or a decoder. Nine of them can run at once.
+pub(super) fn memory_share(broker_bytes: u64) -> u64 {
+    (broker_bytes / 32).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
+}
+
 /// The broker's end of a child. Its functions block. Dropping it kills the process.
 pub(super) struct Child {
     process: Option<process::Child>,
@@ -77,12 +84,12 @@ pub(super) struct Child {
 
 impl Child {
     /// Returns when the child runs, so a later end is the fault of a question. The kernel kills it after `cpu_seconds_max`.
-    pub fn start(cpu_seconds_max: u64) -> io::Result<Child> {
+    pub fn start(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<Child> {
         let (socket, other_end) = UnixStream::pair()?;
         // This path still works after an upgrade has replaced the file. In its own group, the child does not get a terminal's Ctrl-C.
         let process = Command::new("/proc/self/exe")
             .arg0(SCHEMA_CHILD)
-            .arg(cpu_seconds_max.to_string())
+            .args([memory_bytes_max.to_string(), cpu_seconds_max.to_string()])
             .env_clear()
             .process_group(0)
             .stdin(OwnedFd::from(other_end))
@@ -154,15 +161,16 @@ fn read_length(input: &mut impl Read) -> io::Result<usize> {
     input.read_exact(&mut bytes).map(|()| usize::from_ne_bytes(bytes))
 }
 
-/// Answers the questions on standard input, which is a socket. The only argument is the limit for the CPU time, in seconds.
+/// Answers the questions on standard input, which is a socket. The arguments limit the memory in bytes, and the CPU time in seconds.
 pub fn run_schema_child(arguments: &[OsString]) -> ExitCode {
-    let seconds = arguments.first().and_then(|seconds| seconds.to_str()?.parse().ok());
-    if seconds.is_some_and(|seconds| listen(seconds).is_ok()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let number = |index: usize| arguments.get(index)?.to_str()?.parse::<u64>().ok();
+    let (Some(bytes), Some(seconds)) = (number(0), number(1)) else { return ExitCode::FAILURE };
+    if listen(bytes, seconds).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// This thread only reads, so the process ends with the broker even while a parser hangs.
-fn listen(cpu_seconds_max: u64) -> io::Result<()> {
-    limit_process(MEMORY_BYTES_MAX, cpu_seconds_max)?;
+fn listen(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
+    limit_process(memory_bytes_max, cpu_seconds_max)?;
     std::panic::set_hook(Box::new(|_| process::abort()));
     let (output, (sender, questions)) = (File::from(io::stdin().as_fd().try_clone_to_owned()?), channel());
     let work = move || process::exit(answer_all(&output, questions).is_err().into());
@@ -257,6 +265,11 @@ fn shortened(mut error: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_children_of_a_small_broker_get_less_memory() {
+        assert_eq!([1, 4, 64].map(|gibibytes: u64| memory_share(gibibytes << 30) >> 20), [96, 128, 512]);
+    }
 
     #[test]
     fn a_message_above_the_limit_or_without_its_end_is_rejected() {

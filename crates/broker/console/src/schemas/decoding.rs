@@ -15,7 +15,7 @@ use registry::wire::SchemaId;
 use tokio::runtime::Handle;
 
 use super::access::Registry;
-use super::child::{Child, Output, Question, Shapes};
+use super::child::{Child, Output, Question, Shapes, memory_share};
 use super::parsers::not_started;
 use crate::context::Context;
 
@@ -212,7 +212,7 @@ impl Worker {
             return Ok(child);
         }
         (self.loaded, self.invalid) = Default::default();
-        Child::start(CPU_SECONDS_MAX).map(Arc::new)
+        Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX).map(Arc::new)
     }
 
     fn load(&mut self, child: &Child, id: SchemaId, source: &Source) -> io::Result<()> {

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::child::{Child, MEMORY_BYTES_MAX, Question};
+use super::child::{Child, MEMORY_BYTES_MAX, Question, memory_share};
 use super::{PATIENCE, in_turn};
 
 static SHARED_CHILDREN: Semaphore = Semaphore::const_new(2);
@@ -50,7 +50,7 @@ impl Parsers {
 
 fn ask_shared<T: DeserializeOwned>(idle: &Arc<Mutex<Idle>>, question: &Question) -> io::Result<Result<T, String>> {
     let child = idle.lock().children.pop();
-    let child = child.map_or_else(|| Child::start(CPU_SECONDS_MAX), Ok)?;
+    let child = child.map_or_else(|| Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX), Ok)?;
     let (answer, _) = child.ask(question, &[], SHARED_DURATION_MAX)?;
     let timer = tokio::spawn(end_when_idle(Arc::clone(idle))).abort_handle();
     let mut idle = idle.lock();
@@ -65,7 +65,8 @@ async fn end_when_idle(idle: Arc<Mutex<Idle>>) {
 }
 
 fn ask_own<T: DeserializeOwned>(question: &Question) -> Result<T, ParserError> {
-    let child = Child::start(CPU_SECONDS_MAX).map_err(|error| ParserError::Unavailable(not_started(&error)))?;
+    let child = Child::start(MEMORY_BYTES_MAX, CPU_SECONDS_MAX)
+        .map_err(|error| ParserError::Unavailable(not_started(&error)))?;
     match child.ask(question, &[], PATIENCE) {
         Ok((answer, _)) => answer.map_err(ParserError::Invalid),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(busy()),
