@@ -4,15 +4,20 @@
 //! 2. The writer of a table rewrites the affected files, and commits a mark. See `worker::tables::erasing`.
 //! 3. After the grace, the [`Finisher`] deletes the old files and confirms. It stores nothing, so it repeats this after each start.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, SecondsFormat, Utc};
-use client::{ClientError, Cluster};
+use client::{ClientError, Cluster, Connection};
+use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{ConfirmErasureRequest, DescribeErasuresRequest, DescribedErasure, ErasurePlace};
 use protocol::{ErrorCode, Uuid};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::error::{LakeError, Result};
@@ -29,6 +34,8 @@ const REWRITING: &str = "the lake is rewriting the table's files";
 const NEEDS_ALTER: &str =
     "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --add --operation Alter`";
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(10);
+/// How long a silent broker delays a discovery in which a known erasure is missing.
+const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns when to repeat work that has failed. The pause grows with the work, so that a competing process can finish it.
 pub fn retry_time(began: Instant) -> Instant {
@@ -44,6 +51,8 @@ pub struct Listing {
 
 impl Listing {
     /// Passes the erasures to the workers. It requests the entries of an erasure only once.
+    ///
+    /// A broker can have old metadata, so the workers keep an erasure until each unfenced broker answers without it.
     pub async fn fetch(
         &mut self,
         cluster: &mut Cluster,
@@ -51,15 +60,16 @@ impl Listing {
         admits: impl Fn(&str) -> bool,
         problems: &mut Vec<String>,
     ) -> std::result::Result<(), ClientError> {
-        let known: HashMap<_, _> =
+        let (broker, metadata) = cluster.confirmed_metadata(Some(&[])).await?;
+        let mut known: HashMap<_, _> =
             shared.erasures.lock().values().flatten().map(|it| (it.request.erasure_id, it.clone())).collect();
         let mut erasures = BTreeMap::<String, Vec<Arc<Erasure>>>::new();
-        for listed in describe(cluster, Uuid::default()).await?.into_iter().filter(|it| admits(&it.request.topic_name))
+        for listed in describe(&broker, Uuid::default()).await?.into_iter().filter(|it| admits(&it.request.topic_name))
         {
             let (id, topic) = (listed.request.erasure_id, listed.request.topic_name.clone());
-            let erasure = match known.get(&id) {
-                Some(erasure) => Some(erasure.clone()),
-                None => describe(cluster, id).await?.pop().filter(has_hashes).map(|it| Erasure::new(it.request).into()),
+            let erasure = match known.remove(&id) {
+                Some(erasure) => Some(erasure),
+                None => describe(&broker, id).await?.pop().filter(has_hashes).map(|it| Erasure::new(it.request).into()),
             };
             let Some(erasure) = erasure else {
                 problems.push(format!("topic {topic}: cannot read the keys of erasure {id}: {NEEDS_ALTER}"));
@@ -68,9 +78,28 @@ impl Listing {
             erasures.entry(topic.clone()).or_default().push(erasure);
             self.by_topic.entry(topic).or_default().push(listed);
         }
+        if !known.is_empty()
+            && let Some(listed) = listed_by_any(cluster, &metadata.brokers).await
+        {
+            known.retain(|id, _| listed.contains(id));
+        }
+        for erasure in known.into_values() {
+            erasures.entry(erasure.request.topic_name.clone()).or_default().push(erasure);
+        }
         *shared.erasures.lock() = erasures;
         Ok(())
     }
+}
+
+/// Returns the ids of the erasures of all these brokers, or `None` if one does not answer.
+async fn listed_by_any(cluster: &mut Cluster, brokers: &[MetadataResponseBroker]) -> Option<HashSet<Uuid>> {
+    let mut ids = HashSet::new();
+    for broker in brokers {
+        let connection = timeout(SECOND_OPINION_TIMEOUT, cluster.node(broker.node_id)).await.ok()?.ok()?;
+        let listed = timeout(SECOND_OPINION_TIMEOUT, describe(&connection, Uuid::default())).await.ok()?.ok()?;
+        ids.extend(listed.iter().map(|it| it.request.erasure_id));
+    }
+    Some(ids)
 }
 
 fn has_hashes(erasure: &DescribedErasure) -> bool {
@@ -78,8 +107,7 @@ fn has_hashes(erasure: &DescribedErasure) -> bool {
 }
 
 /// Returns an erasure with its entries, or for the id zero all erasures without entries. Apache Kafka has none.
-async fn describe(cluster: &mut Cluster, erasure_id: Uuid) -> std::result::Result<Vec<DescribedErasure>, ClientError> {
-    let (broker, _) = cluster.confirmed_metadata(Some(&[])).await?;
+async fn describe(broker: &Connection, erasure_id: Uuid) -> std::result::Result<Vec<DescribedErasure>, ClientError> {
     if broker.version::<DescribeErasuresRequest>(0).is_err() {
         return Ok(Vec::new());
     }
