@@ -4,6 +4,7 @@ import shutil
 import tempfile
 
 from tests.data.lake.lakes import Lake, producer_for, send
+from tests.data.sql.shell import Shell
 from tests.harness.checks import check, same
 from tests.harness.clusters import BROKER, COMBINED, Cluster
 
@@ -64,6 +65,7 @@ def former_leader_survives(cluster):
             same([lake.metadata(topic)["properties"]["yeoul.complete"] for topic in topics], ["false", "false"])
             lake.kill()
             lake.start()
+        Shell(cluster[1]).output("from t-elected", notice="can lack the newest records")
         cluster.start(2, 3)
         for topic in topics:
             extend(lake, cluster[2], topic, range(30, 31))
@@ -99,6 +101,6 @@ def run(suite):
         suite.step("a table has each record once after a kill, a stop and a pause of its leaders", leaders_change, cluster)
         if cluster[1].kind != "yeoul":
             return
-        suite.step("the lake believes no former leader, even if no other node runs", former_leader_survives, cluster)
+        suite.step("the lake and `yeoul sql` believe no former leader, even if no other node runs", former_leader_survives, cluster)
     with tempfile.TemporaryDirectory(prefix="yeoul-lake-") as home, Cluster(home, (COMBINED,)) as cluster:
         suite.step("a running lake follows a node that returns from a snapshot with older leader epochs", epochs_go_back, cluster)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use client::{
     ByPartition, ClientError, Cluster, ConfigResource, ConfigResourceType, Consumer, ConsumerOptions, ConsumerRecord,
-    FoundOffset, OffsetSpec, Start, TopicPartition,
+    FoundOffset, OUTDATED_BROKER, OffsetSpec, Start, TopicPartition,
 };
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use formats::remote::Client;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 use yeoul_tools::connection::{Brokers, Settings, connect};
 use yeoul_tools::consumer_options;
 use yeoul_tools::schema_registry::RegistryFlag;
-use yeoul_tools::terminal::failure::Failure;
+use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::progress::Work;
 use yeoul_tools::terminal::units::{counted, size, span};
 
@@ -121,7 +121,7 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Connects to the cluster and lists its topics.
+    /// Connects to the cluster and lists its topics. Warns if each reachable broker may be outdated.
     pub async fn connect(
         brokers: &Brokers,
         registry: &RegistryFlag,
@@ -137,8 +137,12 @@ impl<'a> Reader<'a> {
         };
         let client = settings.client("yeoul-sql", DEFAULT_API_TIMEOUT_MS)?;
         let mut cluster = connect(&brokers.bootstrap_server, client).await?;
+        let metadata = cluster.metadata(Some(&[]), false).await?;
+        if metadata.controller_id < 0 {
+            say(format_args!("The tables can lack the newest records, because {OUTDATED_BROKER}."));
+        }
         let topics = cluster.topics().await?.into_iter().filter_map(|topic| Some((topic.name.clone()?, topic)));
-        let cluster_id = cluster.metadata(Some(&[]), false).await?.cluster_id.unwrap_or_default();
+        let cluster_id = metadata.cluster_id.unwrap_or_default();
         let catalog = catalog.check().await.ok().map(|()| catalog);
         let registry = registry.client(&settings, &cluster)?;
         Ok(Reader { topics: topics.collect(), cluster, registry, options, scratch, cluster_id, catalog })
