@@ -79,7 +79,7 @@ impl Broker {
 }
 
 fn versions() -> ApiVersionsResponse {
-    let apis = [(ApiKey::API_VERSIONS, 3), (ApiKey::METADATA, 1), (ApiKey::PRODUCE, 7), (ApiKey::INIT_PRODUCER_ID, 1)];
+    let apis = [(ApiKey::API_VERSIONS, 3), (ApiKey::METADATA, 4), (ApiKey::PRODUCE, 7), (ApiKey::INIT_PRODUCER_ID, 1)];
     let api_keys = apis.map(|(api, max_version)| ApiVersion { api_key: api.0, min_version: 0, max_version }).to_vec();
     ApiVersionsResponse { api_keys, ..Default::default() }
 }
