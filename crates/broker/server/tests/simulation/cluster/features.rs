@@ -175,6 +175,8 @@ impl Features {
         if self.has(Feature::TimeJump) {
             self.settings.push(("offsets.retention.check.interval.ms", "604800000"));
             self.settings.push(("share.coordinator.state.topic.prune.interval.ms", "604800000"));
+            // As in Kafka, a broker exits if its registration takes longer, also because of a pause.
+            self.settings.push(("initial.broker.registration.timeout.ms", "604800000"));
         }
         if self.has(Feature::Backfill) {
             self.settings.push(("producer.id.expiration.check.interval.ms", "500"));
