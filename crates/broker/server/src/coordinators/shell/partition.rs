@@ -321,11 +321,12 @@ impl<S: CoordinatorState> Partition<S> {
 
     fn write(&self, batches: Bytes, leader_epoch: i32, now: Now) -> Result<Appended, ErrorCode> {
         let info = AppendInfo { leader_epoch, now_ms: now.wall_ms, origin: Origin::Coordinator };
-        self.log.append(batches, info).map_err(|error| {
-            tracing::warn!(partition = %self.log.id(), %error, "cannot append coordinator records");
-            match error {
-                AppendError::Leadership(_) => ErrorCode::NotCoordinator,
-                error => error.code(),
+        self.log.append(batches, info).map_err(|error| match error {
+            // At each election, the log changes its epoch before the coordinator does.
+            AppendError::Leadership(_) => ErrorCode::NotCoordinator,
+            error => {
+                tracing::warn!(partition = %self.log.id(), %error, "cannot append coordinator records");
+                error.code()
             }
         })
     }
