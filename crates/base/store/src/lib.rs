@@ -44,7 +44,7 @@ pub enum StoreError {
     /// The cluster has seen another owner of the store.
     #[error(
         "another copy of this cluster owns the store, so this one is barred from uploads and deletions. If the other one has \
-         stopped for good, run `yeoul storage claim --execute`"
+         stopped for good, run `yeoul storage claim --execute --bootstrap-server HOST:PORT` for this one"
     )]
     Barred,
     /// Any other failure. A write may have completed, or can still complete later.

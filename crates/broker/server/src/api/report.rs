@@ -130,7 +130,8 @@ async fn status(broker: &Arc<Broker>, call: &Call, query: &[u8]) -> Result<Bytes
     })
 }
 
-/// Whether other machines can reach exactly one listener of this broker.
+/// Whether other machines can reach only the inter-broker listener of this broker.
 fn shares_listener(config: &config::BrokerConfig) -> bool {
-    config.network.listeners.iter().filter(|listener| !listener.is_loopback()).count() == 1
+    let reachable = config.network.listeners.iter().filter(|listener| !listener.is_loopback());
+    reachable.map(|listener| &listener.name).eq([&config.network.inter_broker_listener])
 }

@@ -64,7 +64,9 @@ fn refuse_bitnami_security(variables: &BTreeMap<String, String>, properties: &Pr
         return Ok(());
     }
     Err(format!(
-        "Yeoul does not read Bitnami's variables for TLS and logins, so the node would lack their protection. Replace {}",
+        "Yeoul does not read Bitnami's variables for TLS and logins, so the node would lack their protection. Replace {}. \
+         In the name of a listener or a mechanism, write `__` for `_` and `___` for `-`. List the mechanisms in \
+         KAFKA_SASL_ENABLED_MECHANISMS",
         steps.join(", and ")
     ))
 }

@@ -19,7 +19,8 @@ const PARALLEL_CHECKS: usize = 16;
 impl Guard for RestoreTierRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<RestoreTierResponse> {
         let error = access.check_cluster(restore_tier::CLUSTER).err()?;
-        Some(self.refused(call.version, error, Some("A restore needs the permission Alter on the cluster.".to_owned())))
+        let action = if self.claims_store { "claim" } else { "restore" };
+        Some(self.refused(call.version, error, Some(format!("A {action} needs the permission Alter on the cluster."))))
     }
 }
 

@@ -122,8 +122,9 @@ async fn leave_lost_changes(node: &Node, image: &Image, folder: &Folder) -> Resu
     if node.published().image.tiers.id() != image.tiers.id() {
         tracing::warn!(
             backup = folder.as_str(),
-            "the cluster's data is older than its backup in the store, so it begins a second backup. To get the newer topics and \
-             records back, keep the producers away, and run `yeoul storage restore` for an empty cluster"
+            "the cluster's data is older than its backup in the store, so it begins a second backup. If this is a copy of a \
+             running cluster, stop it. Otherwise, to get the newer topics and records back, keep the producers away, and run \
+             `yeoul storage restore` for an empty cluster"
         );
     }
     Ok(())

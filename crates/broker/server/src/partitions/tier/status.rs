@@ -73,7 +73,8 @@ impl Tier {
 
     /// Logs an error, unless another one was logged a moment ago. A broker that stops interrupts its own operations.
     pub(crate) fn report(&self, node: &Node, folder: &Folder, error: &TierError) {
-        if node.stopping.get() {
+        // The heartbeat reports a bar, and also its end.
+        if node.stopping.get() || matches!(error, TierError::Store(store::StoreError::Barred)) {
             return;
         }
         let (now_ms, mut last) = (node.host.clock.uptime_ms(), self.last_error.lock());

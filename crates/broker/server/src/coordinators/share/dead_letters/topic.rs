@@ -38,7 +38,10 @@ pub(crate) enum TopicError {
     Internal(String),
     #[error("the topic {0} does not accept dead letters; set {ERRORS_DEADLETTERQUEUE_GROUP_ENABLE}=true for the topic")]
     Disabled(String),
-    #[error("the topic {0} does not exist; create it, or set errors.deadletterqueue.auto.create.topics.enable=true")]
+    #[error(
+        "the topic {0} does not exist; create it with {ERRORS_DEADLETTERQUEUE_GROUP_ENABLE}=true, or set \
+         errors.deadletterqueue.auto.create.topics.enable=true"
+    )]
     Missing(String),
     #[error("the name of the topic {0} does not start with {1}, as errors.deadletterqueue.topic.name.prefix requires")]
     Prefix(String, String),
