@@ -50,6 +50,7 @@ impl World {
         let mut permitted = std::collections::BTreeSet::new();
         for _ in 0..seconds * 1000 / PAUSE_MS {
             let found = self.stored.clone();
+            let ids = Vec::from_iter(self.running.iter().map(|it| it.id));
             for Broker { id, registered, watch } in &mut self.running {
                 match watch.note_read(&found, registered, self.now_ms) {
                     Action::Wait => {}
@@ -59,7 +60,7 @@ impl World {
                         watch.note_write(self.stored.clone(), self.now_ms);
                     }
                 }
-                permitted.extend(permits(&self.stored, incarnation(*id)).then_some(*id));
+                permitted.extend(ids.iter().copied().filter(|id| permits(&self.stored, incarnation(*id))));
             }
             self.running.retain(|it| !self.barred.contains(&it.id));
             self.now_ms += PAUSE_MS;
