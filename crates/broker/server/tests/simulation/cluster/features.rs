@@ -178,6 +178,10 @@ impl Features {
             // As in Kafka, a broker exits if its registration takes longer, also because of a pause.
             self.settings.push(("initial.broker.registration.timeout.ms", "604800000"));
         }
+        // The check of unclean elections reads the whole metadata log, and a new node would copy only a snapshot.
+        if self.has(Feature::UncleanElections) {
+            self.settings.push(("metadata.log.max.snapshot.interval.ms", "0"));
+        }
         if self.has(Feature::Backfill) {
             self.settings.push(("producer.id.expiration.check.interval.ms", "500"));
         }
