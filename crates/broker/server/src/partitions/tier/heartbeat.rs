@@ -1,5 +1,6 @@
 //! Gives the store its identity, and reads and writes the heartbeat. [`::tier::owner`] has the rules.
 
+use std::mem::discriminant;
 use std::path::{Path, absolute};
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,7 +70,8 @@ impl Heartbeats<'_> {
             let recorded = published.get().image.tiers.store_id();
             let result = self.round().await.inspect_err(|_| self.watch.note_failure());
             let previous = self.node.tier_store.rounds.send_replace(result.clone());
-            if let (Ok(()), Err(error)) = (previous, result) {
+            let is_new = |error: &StoreError| !previous.is_err_and(|old| discriminant(&old) == discriminant(error));
+            if let Some(error) = result.err().filter(is_new) {
                 tracing::error!("tiered storage has failed: {error}");
             }
             let woken = timeout(pause, published.wait_for(|it| it.image.tiers.store_id() != recorded)).await;

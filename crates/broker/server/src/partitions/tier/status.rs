@@ -7,6 +7,7 @@ use ::tier::Folder;
 use ::tier::retention::Extent;
 use host::threads::Mutex;
 use protocol::Uuid;
+use store::StoreError;
 
 use super::{Tier, TierError};
 use crate::node::Node;
@@ -73,8 +74,9 @@ impl Tier {
 
     /// Logs an error, unless another one was logged a moment ago. A broker that stops interrupts its own operations.
     pub(crate) fn report(&self, node: &Node, folder: &Folder, error: &TierError) {
-        // The heartbeat reports a bar, and also its end.
-        if node.stopping.get() || matches!(error, TierError::Store(store::StoreError::Barred)) {
+        // The heartbeat reports these two while they last. Their repetitions would hide other errors.
+        let is_reported = matches!(error, TierError::Store(StoreError::Barred | StoreError::Unidentified(_)));
+        if node.stopping.get() || is_reported {
             return;
         }
         let (now_ms, mut last) = (node.host.clock.uptime_ms(), self.last_error.lock());
