@@ -203,10 +203,8 @@ impl Cleaning<'_> {
     ) -> Result<bool, CleanError> {
         let from = self.dirty_part.first_dirty_offset;
         let mut is_full = false;
-        let mut on_batch = |ReadBatch { header, bytes, fault }: ReadBatch<'_>| {
-            if fault.is_some() {
-                transactions.see_damaged(&header);
-            } else if header.is_control() {
+        let mut on_batch = |ReadBatch { header, bytes }: ReadBatch<'_>| {
+            if header.is_control() {
                 transactions.see_control(&header, read_end_txn(bytes).ok().flatten());
             } else if !transactions.see_records(&header) {
                 is_full = !note_keys(map, &header, bytes, from).unwrap_or(true);
@@ -344,9 +342,8 @@ impl Cleaning<'_> {
         unreadable: &mut Option<UnreadableBatches>,
     ) -> Result<bool, CleanError> {
         let mut is_same = true;
-        reader.read(segment, 0, self.pace, &mut |ReadBatch { header, bytes, fault }| {
-            let filtered = fault.map_or_else(|| filter.filter(&header, bytes), Err);
-            let (outcome, index_entry) = filtered.unwrap_or_else(|fault| {
+        reader.read(segment, 0, self.pace, &mut |ReadBatch { header, bytes }| {
+            let (outcome, index_entry) = filter.filter(&header, bytes).unwrap_or_else(|fault| {
                 UnreadableBatches::add(unreadable, header.base_offset, &fault);
                 (Outcome::Unchanged, filter.pass_damaged(&header))
             });

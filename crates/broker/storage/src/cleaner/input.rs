@@ -21,8 +21,6 @@ pub(super) type Pace<'a> = &'a dyn Fn(usize) -> Result<(), CleanError>;
 pub(super) struct ReadBatch<'a> {
     pub(super) header: BatchHeader,
     pub(super) bytes: &'a [u8],
-    /// What is wrong with the batch. Even then, its header matches the adjacent batches.
-    pub(super) fault: Option<BatchError>,
 }
 
 /// Called with each batch. Returns `false` to stop.
@@ -56,7 +54,7 @@ impl SegmentReader {
     /// Reads and verifies the batches of a segment from `position` on, which must be the start of a batch. Closes the file afterwards.
     ///
     /// # Errors
-    /// [`CleanError::Unreadable`] if the start of the next batch cannot be determined.
+    /// [`CleanError::Unreadable`] at a damaged batch.
     pub(super) fn read(
         &mut self,
         segment: &Segment,
@@ -100,16 +98,15 @@ impl SegmentReader {
             }
             window.fill_at_pace(size + HEADER_BYTES, pace, io)?;
             let bytes = window.bytes().get(..size).unwrap_or_default();
-            let fault = verify(bytes).err();
+            // Without the adjacent batches, the hole would grow, and a repair could not prove what it had.
+            verify(bytes).map_err(unreadable)?;
             // The CRC does not cover the offset. After compaction, a damaged offset would look like a gap.
             let next = window.bytes().get(size..).and_then(|next| BatchHeader::parse(next).ok());
             let next_offset = next.map_or(segment.next_offset(), |next| next.base_offset);
-            if fault.is_some() || (header.base_offset != offset && check_within(&header, offset..next_offset).is_err())
-            {
-                check_offsets(segment, &header, offset, next_position)?
-                    .map_err(|place| unreadable(fault.clone().unwrap_or(place)))?;
+            if header.base_offset != offset && check_within(&header, offset..next_offset).is_err() {
+                check_offsets(segment, &header, offset, next_position)?.map_err(unreadable)?;
             }
-            if !on_batch(ReadBatch { header, bytes, fault })? {
+            if !on_batch(ReadBatch { header, bytes })? {
                 return Ok(());
             }
             offset = header.next_offset();

@@ -66,21 +66,19 @@ fn unreadable(cleaned: &[Cleaned]) -> Vec<(i64, usize)> {
 }
 
 #[sim::test]
-fn a_damaged_batch_is_kept_unchanged_and_the_rest_is_compacted() {
+fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
     for direct in [false, true] {
         let disk = SimDisk::new();
         let running = RunningLog::open(&disk, 1, NOW_MS, settings(direct));
         fill(&running, 0..100);
         damage(&disk, "value-0005", 20);
         let damaged = read(&disk, FIRST);
-        let batch = damaged.windows(10).position(|window| window == b"value-0005").expect("the value");
-        let batch = &damaged[batch - 20..batch + 70];
         assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
         fill(&running, 100..200);
         assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
         let bytes = log_bytes(&disk);
-        assert!(holds(&bytes, batch));
-        assert!(!holds(&bytes, b"value-0004") && !holds(&bytes, b"value-0006") && !holds(&bytes, b"value-0100"));
+        assert_eq!(read(&disk, FIRST), damaged);
+        assert!(!holds(&bytes, b"value-0030") && !holds(&bytes, b"value-0100"));
     }
 }
 
