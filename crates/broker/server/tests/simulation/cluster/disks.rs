@@ -62,8 +62,6 @@ impl Cluster<'_> {
         self.check_receipts();
         let mut logs: BTreeMap<i32, Logs> = self.staying_brokers().map(|node| (node.id, recover(node))).collect();
         logs.values_mut().for_each(|logs| self.clients.tiers.complete(self.clients, logs));
-        let metadata_logs = logs.values().filter_map(|logs| logs.get(names::METADATA_DIR));
-        let metadata_log = metadata_logs.max_by_key(|log| log.end()).expect("brokers copy the metadata log");
         for (&(topic, partition), ids) in self.clients.replicas.borrow().iter() {
             self.note_replicas(ids);
             let name = names::of_partition(topic, partition);
@@ -75,13 +73,21 @@ impl Cluster<'_> {
             self.compare(topic, &replicas);
             match topic {
                 TOPIC => replicas.iter().for_each(|log| self.check_history(partition, log)),
-                UNCLEAN_TOPIC => {
-                    replicas.iter().for_each(|log| self.clients.unclean.check(self.clients, log, metadata_log))
-                }
+                UNCLEAN_TOPIC => self.check_unclean(&replicas, &logs),
                 _ => replicas.iter().for_each(|log| assert_eq!(log.start, 0, "{} lost its first records", log.name)),
             }
         }
         self.clients.check_gaps();
+    }
+
+    /// Needs a whole metadata log. New and replaced brokers can start at a snapshot of the only voter, so its log counts too.
+    fn check_unclean(&self, replicas: &[&StoredLog], logs: &BTreeMap<i32, Logs>) {
+        let only_voter = self.nodes.iter().find(|node| self.layout.controllers == (node.id..=node.id));
+        let voter_logs = only_voter.filter(|node| !logs.contains_key(&node.id)).map(recover);
+        let metadata_logs = logs.values().chain(&voter_logs).filter_map(|logs| logs.get(names::METADATA_DIR));
+        let whole_logs = metadata_logs.filter(|log| log.start == 0);
+        let metadata_log = whole_logs.max_by_key(|log| log.end()).expect("a node has the whole metadata log");
+        replicas.iter().for_each(|log| self.clients.unclean.check(self.clients, log, metadata_log));
     }
 
     /// Replicas have the same bytes in their common range. Compacted replicas differ by what each has removed.

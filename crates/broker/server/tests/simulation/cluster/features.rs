@@ -78,7 +78,7 @@ const SIZES: Choices = &[
     ("share.coordinator.snapshot.update.records.per.snapshot", &["0", "3"]),
 ];
 
-/// The settings that let a feature act within a run. `delete.retention.ms` stays at a day, except in the topic of `absence`.
+/// The settings that let a feature act within a run. `delete.retention.ms` outlasts a run, except in the topic of `absence`.
 const SETTINGS: [(Feature, Choices); 3] = [
     (
         Feature::Compaction,
@@ -175,12 +175,16 @@ impl Features {
         if self.has(Feature::TimeJump) {
             self.settings.push(("offsets.retention.check.interval.ms", "604800000"));
             self.settings.push(("share.coordinator.state.topic.prune.interval.ms", "604800000"));
+            // The checks need the markers and tombstones of the internal topics, which every run compacts.
+            self.settings.push(("log.cleaner.delete.retention.ms", "604800000"));
             // As in Kafka, a broker exits if its registration takes longer, also because of a pause.
             self.settings.push(("initial.broker.registration.timeout.ms", "604800000"));
         }
         // The check of unclean elections reads the whole metadata log, and a new node would copy only a snapshot.
         if self.has(Feature::UncleanElections) {
             self.settings.push(("metadata.log.max.snapshot.interval.ms", "0"));
+            // The only voter still writes snapshots.
+            self.settings.push(("metadata.max.retention.bytes", "-1"));
         }
         if self.has(Feature::Backfill) {
             self.settings.push(("producer.id.expiration.check.interval.ms", "500"));

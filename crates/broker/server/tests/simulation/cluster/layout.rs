@@ -74,7 +74,7 @@ pub struct Changes {
 #[derive(Clone, Debug)]
 pub struct Layout {
     /// The initial voters.
-    controllers: RangeInclusive<i32>,
+    pub controllers: RangeInclusive<i32>,
     pub brokers: RangeInclusive<i32>,
     /// One of the initial voters.
     pub witness: Option<i32>,

@@ -12,7 +12,7 @@ use super::features::{Feature, any_of};
 impl Cluster<'_> {
     pub(super) fn jump_in_time(&mut self) {
         let is_outage = self.below(2) == 0;
-        // A running broker forgets its producers after a day, and compaction then removes tombstones.
+        // A running broker forgets its producers after a day, and compaction then removes their last batches.
         let hours_max = if is_outage && !self.clients.has(Feature::Compaction) { 48 } else { 3 };
         let duration = any_of(&self.random, &[Duration::from_mins(20), Duration::from_hours(hours_max)]);
         info!(?duration, is_outage, "the time jumps");
