@@ -44,9 +44,10 @@ pub fn moves_leaders(request: &AlterPartitionRequest) -> bool {
     proposals.next().is_some_and(|first| MoveReason::from_code(first.leader_recovery_state).is_some())
 }
 
-/// The uptimes at which partitions have left an unreachable or unfit leader, by topic id and partition number.
+/// The uptimes at which partitions have left an unreachable or unfit leader, by topic id, partition number and whether the
+/// leader has named its successor. Such a move has its own limit, because the repair of a damaged leader waits for it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecentMoves(BTreeMap<(Uuid, i32), i64>);
+pub(crate) struct RecentMoves(BTreeMap<(Uuid, i32, bool), i64>);
 
 impl RecentMoves {
     pub(crate) fn decide(
@@ -58,7 +59,9 @@ impl RecentMoves {
         self.0.retain(|_, at_ms| now_ms - *at_ms < PREFERRED_PAUSE_MS);
         decide_each(context, request, |rules, old, proposal| {
             let reason = MoveReason::from_code(proposal.leader_recovery_state).ok_or(ErrorCode::InvalidRequest)?;
-            let (key, is_limited) = ((rules.topic.id, proposal.partition_index), reason != MoveReason::LacksRecords);
+            let names_successor = !proposal.new_isr_with_epochs.is_empty();
+            let key = (rules.topic.id, proposal.partition_index, names_successor);
+            let is_limited = reason != MoveReason::LacksRecords;
             if is_limited && self.0.get(&key).is_some_and(|at_ms| now_ms - at_ms < MOVE_INTERVAL_MS) {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
@@ -71,7 +74,8 @@ impl RecentMoves {
     /// Whether the periodic election must omit a change, because the partition could return to the same bad leader.
     pub(crate) fn pauses(&self, election: &MetadataRecord, now_ms: i64) -> bool {
         let MetadataRecord::PartitionChange(change) = election else { return false };
-        self.0.get(&(change.topic_id, change.partition_id)).is_some_and(|at_ms| now_ms - at_ms < PREFERRED_PAUSE_MS)
+        let key = |names_successor| (change.topic_id, change.partition_id, names_successor);
+        self.0.range(key(false)..=key(true)).any(|(_, at_ms)| now_ms - at_ms < PREFERRED_PAUSE_MS)
     }
 }
 

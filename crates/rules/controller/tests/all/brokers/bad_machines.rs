@@ -44,6 +44,21 @@ pub fn fence(shell: &mut Shell, broker_id: i32) -> bool {
 }
 
 #[test]
+fn a_damaged_leader_can_hand_over_although_it_has_just_taken_over() {
+    let mut shell = cluster(&[&[1, 2, 3]], &[]);
+    let hand_over = |shell: &mut Shell, successor| {
+        let metadata::Partition { leader, leader_epoch, partition_epoch, .. } = *shell.partition(0);
+        let mut request = request(shell, leader, Unfit);
+        let wish = LeaderMove { reason: Unfit, successor: Some(successor), leader_epoch, partition_epoch };
+        request.topics[0].partitions = vec![leader_move(0, wish)];
+        send(shell, &request)
+    };
+    assert!(ask(&mut shell, 1, Unfit));
+    assert_eq!(hand_over(&mut shell, 3), ErrorCode::None);
+    assert_eq!(hand_over(&mut shell, 2), ErrorCode::ThrottlingQuotaExceeded);
+}
+
+#[test]
 fn a_leader_that_lacks_records_loses_its_eligibility_and_the_other_replicas_keep_theirs() {
     let mut shell = cluster(&[&[1, 2, 3]], &[]);
     assert!(ask(&mut shell, 3, LacksRecords));
