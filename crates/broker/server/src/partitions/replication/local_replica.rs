@@ -369,6 +369,15 @@ impl LocalReplica {
     }
 }
 
+/// While a controller restarts, two brokers can disagree about the leader for some seconds.
+fn rejections_before_warning(error: ErrorCode) -> u32 {
+    use ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, UnknownLeaderEpoch};
+    match error {
+        NotLeaderOrFollower | FencedLeaderEpoch | UnknownLeaderEpoch => 2 * FAILURES_BEFORE_WARNING,
+        _ => FAILURES_BEFORE_WARNING,
+    }
+}
+
 /// The follower.
 impl LocalReplica {
     /// Handles the leader's answer. The caller does the returned work, and then calls `log_advanced` or `truncated`.
@@ -388,7 +397,7 @@ impl LocalReplica {
                     "the witness has only the newest records, and this broker lacks older ones. The partition stays offline: start the other broker"
                 )
             }
-            FetchAnswer::Error(error) if state.failures == FAILURES_BEFORE_WARNING => {
+            FetchAnswer::Error(error) if state.failures == rejections_before_warning(error) => {
                 tracing::warn!(partition = %self.log().id(), error = error.name(), "the leader rejects the follower's fetches; retrying");
             }
             _ => {}
