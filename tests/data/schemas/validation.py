@@ -79,6 +79,15 @@ def strategies(cluster):
         same([error_of(topic.send(b"any", key=framed(it, b""))) for it in ids], ["NONE"] * accepted + [INVALID] * (4 - accepted))
 
 
+def mirrored(cluster):
+    """a mirrored topic accepts the subject of its source, until it has its own"""
+    topic = Validated(cluster, "west.east.parcels")
+    source, other = (framed(topic.register(subject), b"") for subject in ("parcels-value", "cels-value"))
+    same([error_of(topic.send(value)) for value in (source, other)], ["NONE", INVALID])
+    expect(topic.send(framed(topic.register("west.east.parcels-value"), b"")))
+    expect(topic.send(source), INVALID)
+
+
 def librdkafka(cluster):
     """an idempotent producer with compression continues after a rejection"""
     valid, errors = framed(Validated(cluster, "client").register("client-value"), bytes(50_000)), []
@@ -109,5 +118,5 @@ def run(suite):
         add_registry(cluster[2])
         with cluster:
             cluster.create_topic("_schemas", [[2]], {"cleanup.policy": "compact"})
-            for scenario in (order, rejections, strategies, librdkafka, outage):
+            for scenario in (order, rejections, strategies, mirrored, librdkafka, outage):
                 suite.step(scenario.__doc__, scenario, cluster)

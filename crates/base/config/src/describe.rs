@@ -68,7 +68,7 @@ pub struct ConfigRow {
     pub name: String,
     /// The effective value; `None` if there is none or it is sensitive.
     pub value: Option<String>,
-    /// Whether the setting cannot change at runtime.
+    /// Whether the setting cannot change at runtime. Yeoul's own topic settings have the flag too, so that MirrorMaker skips them.
     pub read_only: bool,
     /// The source of the effective value.
     pub source: Source,
@@ -151,7 +151,9 @@ fn topic_row(layers: &Layers, overrides: &Overrides, row: &'static Setting) -> C
     let own = own_value(overrides, row, Source::DynamicTopic);
     let synonyms: Vec<Synonym> = own.clone().into_iter().chain(chain(layers, row.synonyms)).collect();
     let value = own.and_then(|own| own.value).or_else(|| inherited(layers, row));
-    described(row, value, synonyms, false)
+    let described = described(row, value, synonyms, row.is_extension());
+    // Tools take each value with the source `DynamicTopic` for a choice of the user.
+    if row.is_state() { ConfigRow { source: Source::Default, ..described } } else { described }
 }
 
 fn group_row(layers: &Layers, overrides: &Overrides, row: &'static Setting) -> ConfigRow {

@@ -171,6 +171,17 @@ impl Setting {
         self.doc
     }
 
+    /// Whether Apache Kafka lacks the setting, and so rejects it for a topic.
+    pub fn is_extension(&self) -> bool {
+        self.name.starts_with("yeoul.") || self.name.starts_with("confluent.")
+    }
+
+    /// Whether the brokers keep their own state in the setting. See `docs/decisions/topic-settings.md`.
+    pub fn is_state(&self) -> bool {
+        use crate::keys::topic::{YEOUL_GROWTH_ENDS, YEOUL_GROWTH_STEPS, YEOUL_REGISTRY_HIGHEST_ID};
+        [YEOUL_GROWTH_STEPS.name, YEOUL_GROWTH_ENDS.name, YEOUL_REGISTRY_HIGHEST_ID.name].contains(&self.name)
+    }
+
     /// Whether the value is hidden in responses and logs.
     pub fn is_sensitive(&self) -> bool {
         self.kind == Kind::Password

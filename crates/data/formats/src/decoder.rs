@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use registry::Source;
+use registry::subject::{names_record_of, source_topics};
 use registry::wire::{self, SchemaId};
 use tokio::time::Instant;
 
@@ -129,12 +130,8 @@ enum Relation {
 
 impl Relation {
     fn of(topic: &str, part: Part, subjects: &[String]) -> Relation {
-        let (suffix, prefix) = (part.subject(""), format!("{topic}-"));
-        let is_copy = |source: &str| topic.strip_suffix(source).is_some_and(|alias| alias.ends_with('.'));
-        let is_record = |name: &str| !name.contains('-') && !["key", "value"].contains(&name);
-        let is_similar = |it: &String| {
-            it.strip_suffix(&suffix).is_some_and(is_copy) || it.strip_prefix(&prefix).is_some_and(is_record)
-        };
+        let is_of_source = |subject: &str| source_topics(topic).any(|source| part.subject(source) == subject);
+        let is_similar = |subject: &String| is_of_source(subject) || names_record_of(subject, topic);
         if subjects.contains(&part.subject(topic)) {
             Relation::Own
         } else if subjects.iter().any(is_similar) {

@@ -162,6 +162,11 @@ impl State {
         })
     }
 
+    /// Whether the subject has a version, also a soft-deleted one.
+    pub fn has_subject(&self, subject: &str) -> bool {
+        !self.versions(subject).is_empty()
+    }
+
     /// The schema with this id, unless it or one of its references is missing.
     pub fn source(&self, id: SchemaId) -> Option<Source> {
         let version = self.holder(id, "")?;

@@ -31,3 +31,14 @@ pub fn topic_of(subject: &str) -> &str {
     let name = split(subject).1;
     name.strip_suffix("-value").or_else(|| name.strip_suffix("-key")).unwrap_or(name)
 }
+
+/// The names that `topic` can have had before MirrorMaker added prefixes: `west.east.orders` gives `east.orders` and `orders`.
+pub fn source_topics(topic: &str) -> impl Iterator<Item = &str> {
+    topic.match_indices('.').map(|(dot, _)| &topic[dot + 1..])
+}
+
+/// Whether `TopicRecordNameStrategy` gives this subject to a record type of `topic`, as in `orders-shop.Refund`.
+pub fn names_record_of(subject: &str, topic: &str) -> bool {
+    let record = subject.strip_prefix(topic).and_then(|rest| rest.strip_prefix('-'));
+    record.is_some_and(|name| !name.contains('-') && !["key", "value"].contains(&name))
+}

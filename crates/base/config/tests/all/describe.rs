@@ -234,3 +234,20 @@ fn invalid_topic_settings_are_rejected_with_apache_kafkas_messages() {
         assert_eq!(config::validate_topic_config(name, value), kafka, "{name}={value}");
     }
 }
+
+#[test]
+fn tools_copy_no_extension_and_take_no_state_for_a_choice_of_the_user() {
+    let expected = [
+        ("retention.ms", "5", false, Source::DynamicTopic),
+        ("yeoul.table.enable", "true", true, Source::DynamicTopic),
+        ("confluent.value.schema.validation", "true", true, Source::DynamicTopic),
+        ("yeoul.growth.ends", "1:0:5", true, Source::Default),
+        ("yeoul.registry.highest.id", "7", true, Source::Default),
+    ];
+    let rows = describe_topic(&broker(), &overrides(&expected.map(|(name, value, ..)| (name, value))));
+    for (name, value, read_only, source) in expected {
+        let row = rows.iter().find(|row| row.name == name).unwrap();
+        assert_eq!((row.value.as_deref(), row.read_only, row.source), (Some(value), read_only, source), "{name}");
+        assert_eq!(row.synonyms[0].source, Source::DynamicTopic);
+    }
+}

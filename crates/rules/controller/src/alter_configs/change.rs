@@ -1,6 +1,5 @@
 //! Converts changes of settings to records.
 
-use config::keys::topic::YEOUL_REGISTRY_HIGHEST_ID;
 use config::{Kind, Preset, Scope, Setting, setting};
 use metadata::{ConfigResource, Configs, ResourceType};
 use protocol::ErrorCode;
@@ -99,8 +98,9 @@ pub(super) fn records(configs: &Configs, requested: &RequestedResource<'_>) -> R
     }
     if requested.replaces {
         let named = |name: &str| requested.changes.iter().any(|change| change.name == name);
-        // A tool omits the registry's own setting because it does not know it.
-        let removed = configs.of(resource).filter(|(name, _)| !named(name) && *name != YEOUL_REGISTRY_HIGHEST_ID.name);
+        // A tool omits the brokers' state because it does not know it.
+        let is_state = |name: &str| setting(Scope::Topic, name).is_some_and(Setting::is_state);
+        let removed = configs.of(resource).filter(|(name, _)| !named(name) && !is_state(name));
         records.extend(removed.map(|(name, _)| record(resource, name, None)));
     }
     Ok(records)

@@ -69,7 +69,9 @@ pub fn base_setting(key: &str) -> Option<&'static Setting> {
 /// Reads the rows of a topic, a group or a client metrics subscription.
 pub fn resource(scope: Scope, name: String, rows: &[Row]) -> Resource {
     let sources = [Source::DynamicTopic, Source::Group, Source::ClientMetrics].map(Source::code);
-    let own = rows.iter().filter(|row| sources.contains(&row.config_source));
+    // Only the synonyms show that a topic stores state of the brokers.
+    let source = |row: &Row| row.synonyms.first().map_or(row.config_source, |first| first.source);
+    let own = rows.iter().filter(|row| sources.contains(&source(row)));
     let effective = |name: &str| rows.iter().find(|row| row.name == name)?.value.as_deref();
     Resource {
         scope,

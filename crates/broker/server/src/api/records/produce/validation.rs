@@ -10,6 +10,7 @@ use config::SubjectStrategy;
 use protocol::ErrorCode;
 use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use protocol::records::{AcceptsId, SchemaCheck, SchemaFault};
+use registry::subject::source_topics;
 use registry::wire::SchemaId;
 use storage::{AppendError, AppendInfo, Appended};
 
@@ -74,10 +75,11 @@ pub(super) fn append(
     let (state, topic) = (&broker.schemas.snapshot().state, &*log.id().topic);
     let rule = |strategy: Option<SubjectStrategy>, field| {
         let strategy = strategy?;
-        Some(move |id: &[u8]| {
-            SchemaId::split(id)
-                .is_some_and(|(id, _)| state.subjects_of(id).any(|it| belongs(it, strategy, topic, field)))
-        })
+        // A name with a dot need not be that of a copy, so a topic with its own subject accepts no other.
+        let may_be_copy = topic.contains('.') && !state.has_subject(&format!("{topic}-{field}"));
+        let names = move || [topic].into_iter().chain(source_topics(topic).filter(move |_| may_be_copy));
+        let counts = move |subject: &str| names().any(|name| belongs(subject, strategy, name, field));
+        Some(move |id: &[u8]| SchemaId::split(id).is_some_and(|(id, _)| state.subjects_of(id).any(counts)))
     };
     let (key, value) = (rule(*key_validation, "key"), rule(*value_validation, "value"));
     let mut check = SchemaCheck::new(key.as_ref().map(|it| it as AcceptsId), value.as_ref().map(|it| it as AcceptsId));
