@@ -13,10 +13,12 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from tests.compatibility.systems.program import Program, write_properties
-from tests.harness.broker import Broker, java
-from tests.harness.checks import check, wait_until
+from tests.harness.broker import Broker, java, yeoul_binary
+from tests.harness.checks import check, same, wait_until
 
 TOPIC, GROUP = "orders", "order-readers"
+VALIDATED = "payments"
+OWN_CONFIGS = {"yeoul.value.schema.validation": "true", "yeoul.table.enable": "true"}
 PARTITIONS = 2
 CONFIGS = {"retention.ms": "7200000", "max.message.bytes": "500000", "compression.type": "lz4"}
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -33,7 +35,7 @@ def settings(kafka, yeoul):
     each_second = ["emit.heartbeats", "emit.checkpoints", "sync.group.offsets", "refresh.topics", "refresh.groups", "sync.topic.configs"]
     return {
         "clusters": "kafka,yeoul", "kafka.bootstrap.servers": kafka.bootstrap, "yeoul.bootstrap.servers": yeoul.bootstrap,
-        "kafka->yeoul.enabled": "true", "yeoul->kafka.enabled": "true", "topics": TOPIC, "groups": GROUP,
+        "kafka->yeoul.enabled": "true", "yeoul->kafka.enabled": "true", "topics": f"{TOPIC},{VALIDATED}", "groups": GROUP,
         "sync.group.offsets.enabled": "true", "offset.lag.max": "0", "offset.flush.interval.ms": "500",
         **{f"{name}replication.factor": "1" for name in one_replica},
         **{f"{name}.interval.seconds": "1" for name in each_second}}
@@ -88,12 +90,12 @@ class Side:
         """The copy must have the configs of the original topic."""
         topic = f"{other.alias}.{TOPIC}"
 
-        def same():
+        def are_equal():
             (configs,) = self.admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, topic)]).values()
             found = configs.result(30)
             return all(found[name].value == value for name, value in CONFIGS.items())
 
-        wait_until(same, ARRIVAL_SECONDS_MAX, f"{topic} has the configs of the original topic", pause=0.2)
+        wait_until(are_equal, ARRIVAL_SECONDS_MAX, f"{topic} has the configs of the original topic", pause=0.2)
 
     def check_commits_of(self, other):
         """The group's committed offsets must be at the end of the copy."""
@@ -149,6 +151,31 @@ def check_own_topics(kafka, yeoul):
         check(not circles, f"topics copied back to their source: {circles}")
 
 
+def copy_validated(kafka, yeoul):
+    """Apache Kafka would refuse Yeoul's own settings. In the other direction, the copy must keep the settings that its source lacks."""
+    for side, name, configs in [(yeoul, VALIDATED, OWN_CONFIGS), (yeoul, f"kafka.{VALIDATED}", OWN_CONFIGS), (kafka, VALIDATED, {})]:
+        side.admin.create_topics([NewTopic(name, 1, 1, config=configs)])[name].result(30)
+    command = [yeoul_binary(), "produce", VALIDATED, "--bootstrap-server", yeoul.broker.bootstrap, "--value-schema", "long"]
+    subprocess.run(command, input=b"5\n", check=True, timeout=ARRIVAL_SECONDS_MAX)
+    value = first_value(yeoul, VALIDATED)
+    producer = Producer({"bootstrap.servers": kafka.broker.bootstrap})
+    producer.produce(VALIDATED, value)
+    producer.flush(60)
+    same([first_value(here, f"{there.alias}.{VALIDATED}") for here, there in both_ways(kafka, yeoul)], [value, value])
+    (configs,) = yeoul.admin.describe_configs([ConfigResource(ConfigResource.Type.TOPIC, f"kafka.{VALIDATED}")]).values()
+    same({name: configs.result(30)[name].value for name in OWN_CONFIGS}, OWN_CONFIGS)
+
+
+def first_value(side, topic):
+    wait_until(lambda: topic in side.admin.list_topics(timeout=30).topics, ARRIVAL_SECONDS_MAX, f"{topic} exists", pause=0.2)
+    reader = Consumer({"bootstrap.servers": side.broker.bootstrap, "group.id": "unused"})
+    reader.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+    message = reader.poll(ARRIVAL_SECONDS_MAX)
+    reader.close()
+    check(message is not None and message.error() is None, f"{topic} has no record")
+    return message.value()
+
+
 def formatted(side, topic, formatter):
     """Returns the first record of one of MirrorMaker's topics."""
     words = [
@@ -201,6 +228,7 @@ def steps(suite, maker, kafka, yeoul):
         suite.step(f"mirror: copies the records of {there.alias}", here.check_copy_of, there)
         suite.step(f"mirror: copies the configs of {there.alias}", here.check_configs_of, there)
         suite.step(f"mirror: translates the committed offsets of {there.alias}", here.check_commits_of, there)
+    suite.step("mirror: copies a validated topic with a table", copy_validated, kafka, yeoul)
     suite.step("mirror: writes checkpoints and heartbeats", check_own_topics, kafka, yeoul)
     suite.step("mirror: continues after kill -9 of the broker", lose_the_broker, kafka, yeoul)
     suite.step("mirror: stops cleanly", maker.stop)

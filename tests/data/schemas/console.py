@@ -17,6 +17,7 @@ from urllib.parse import quote
 from confluent_kafka import Producer
 
 from tests.data.schemas.registries import SECONDS_MAX, Registry, avro, framed, record, registry_broker
+from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.operations.console.browsers import RUN_SECONDS_MAX, node
 from tests.operations.console.web import Browser, add_console, basic, console_broker, wait_for_console
@@ -108,6 +109,44 @@ def pages(broker):
         browser.get(f"/schemas/{path}", 404)
 
 
+def produces(broker):
+    browser, register = Browser(broker), broker.registry.register
+    item = record("Item", n="long")
+    key_id, value_id = register("stock-key", '"string"'), register("stock-value", item)
+    header = ("__value_schema_id", framed(value_id, b""))
+    write(broker, "stock", (b"a", b'{"n":1}'), (None, avro(value_id, item, {"n": 2})[5:], header))
+    browser.get("/topics/stock").says("key without schema", "no schema")
+    browser.submit(browser.get("/topics/stock/produce"), "Produce message", key="b", value='{"n": 3}', partition=0)
+    browser.submit(browser.get("/topics/stock/produce?partition=0&offset=1"), "Produce message", value='{"n": 4}')
+    browser.api("/topics/stock/messages", "POST", {"copy_of": {"partition": 0, "offset": 0}}, 201)
+    check("does not fit" in str(browser.api("/topics/stock/messages", "POST", {"value": '{"n": "x"}'}, 400)), "the error has no reason")
+    browser.api("/topics/stock/messages", "POST", {"value": "x", "value_schema": "none", "partition": 0}, 201)
+    same(stored(browser, "stock", 2, "key"), avro(key_id, "string", "b"))
+    same([stored(browser, "stock", offset) for offset in range(2, 6)], [*(avro(value_id, item, {"n": n}) for n in (3, 4, 1)), b"x"])
+    found = messages(browser, "stock")
+    same(([it["offset"] for it in found if it["value"].get("lacks_schema")], found[3]["headers"]), ([0, 5], []))
+    done = subprocess.run([yeoul_binary(), "consume", "stock", "--bootstrap-server", broker.bootstrap, "--partition=0", "--offset=0", "--max-messages=6", "--output=json"],
+                          capture_output=True, text=True, timeout=SECONDS_MAX)
+    same([it["offset"] for it in map(json.loads, done.stdout.splitlines()) if it.get("valueLacksSchema")], [0, 5])
+    check("value at offset 0 of stock-0: it has no schema id" in done.stderr, done.stderr)
+
+
+def produces_without_subject(broker):
+    browser, message = Browser(broker), {"value": '{"n": 1}', "partition": 0}
+    deposit, withdrawal = (broker.registry.register(f"bank-{name}", record(name, n="long")) for name in ("Deposit", "Withdrawal"))
+    for topic, value in [("bank", None), ("east.bank", framed(deposit, b"\x04")), ("elsewhere", framed(99, b"abcd"))]:
+        write(broker, topic, (b"k", value))
+    for topic, reason in [("bank", "several schemas"), ("elsewhere", "schema 99 is unknown")]:
+        check(reason in str(browser.api(f"/topics/{topic}/messages", "POST", message, 400)), f"the error lacks `{reason}`")
+    browser.api("/topics/bank/messages", "POST", {**message, "value_schema": str(withdrawal)}, 201)
+    browser.api("/topics/east.bank/messages", "POST", message, 201)
+    same([stored(browser, topic, 1) for topic in ("bank", "east.bank")], [framed(withdrawal, b"\x02"), framed(deposit, b"\x02")])
+
+
+def stored(browser, topic, offset, part="value"):
+    return browser.get(f"/topics/{topic}?partition=0&offset={offset}&raw={part}").body
+
+
 def in_chromium(broker):
     paths = ["/schemas/orders-value?compare=1", "/schemas/mixed-value", f"/schemas/{quote(ODD_SUBJECT, safe='')}", "/schemas/ids/1", "/topics/mixed"]
     done = subprocess.run(node("check.mjs", broker, *paths), capture_output=True, text=True, timeout=RUN_SECONDS_MAX)
@@ -175,6 +214,8 @@ def run(suite):
         suite.step("console: a search finds decoded text and keys", searches, broker)
         suite.step("console: SQL has the types of the schema", queries, broker)
         suite.step("console: pages show subjects, versions and differences", pages, broker)
+        suite.step("console: a new message gets the topic's schema, and one without it gets a mark", produces, broker)
+        suite.step("console: record types and earlier messages also name the schema", produces_without_subject, broker)
         suite.step("console: a viewer sees only the schemas of permitted topics", own_permissions, suite)
         suite.step("console: the same holds with another registry", external_permissions, broker)
         suite.step("console: it explains a missing and an unreachable registry, and the flag helps", without_own_registry, broker)

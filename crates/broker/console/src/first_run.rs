@@ -79,7 +79,7 @@ async fn produce(cx: &Context, topic: &str, value: &str) -> Result<()> {
         }
     }
     let unknown = || Error::unavailable(t!(cx, "This broker does not know the new topic yet. Try again."));
-    produce_text(cx, &*find().ok_or_else(unknown)?, value.to_owned()).await
+    produce_text(cx, &find().ok_or_else(unknown)?, value.to_owned()).await
 }
 
 fn form(cx: &Context, message: &FirstMessage, error: Option<&Error>) -> Markup {

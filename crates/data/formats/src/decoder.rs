@@ -24,6 +24,8 @@ const CACHED_BYTES_MAX: usize = 16 << 20;
 const MISS_AGE_MAX: Duration = Duration::from_secs(10);
 /// Binary data can resemble millions of ids. In a topic without schemas, a decoder looks up this many, and then none for [`MISS_AGE_MAX`].
 const MISSES_MAX: usize = 100;
+/// A reader of a topic without schemas waits only this long for the registry.
+const SUBJECT_PATIENCE: Duration = Duration::from_secs(2);
 
 /// The key or the value of a record. It displays as `key` or `value`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -38,6 +40,11 @@ impl Part {
     /// Returns the subject that serializers use by default.
     pub fn subject(self, topic: &str) -> String {
         format!("{topic}-{self}")
+    }
+
+    /// Returns the name of the header that can hold the schema id.
+    pub fn header(self) -> &'static str {
+        if self == Part::Key { wire::KEY_HEADER } else { wire::VALUE_HEADER }
     }
 }
 
@@ -76,7 +83,7 @@ impl<'a> Frame<'a> {
         bytes: &'a [u8],
         headers: impl Iterator<Item = (&'h [u8], Option<&'h [u8]>)>,
     ) -> Option<Frame<'a>> {
-        let name = if part == Part::Key { wire::KEY_HEADER } else { wire::VALUE_HEADER };
+        let name = part.header();
         let header = headers.filter(|(key, _)| *key == name.as_bytes()).last().and_then(|(_, value)| value);
         let (id, payload) = wire::read(header, bytes)?;
         (id > SchemaId::Number(0)).then_some(Frame { id, payload, part, is_certain: header.is_some() })
@@ -177,6 +184,8 @@ pub struct Decoder<S = Schema> {
     cached_bytes: usize,
     /// Whether the topic has a subject, or a schema has decoded a record.
     uses_registry: bool,
+    /// Whether the topic's subject has a version that is not deleted. `None` before the lookup.
+    has_live_subject: Option<bool>,
     /// Whether 8 bytes have turned out to have no schema.
     has_longs: bool,
     poll: u64,
@@ -202,6 +211,7 @@ impl<S> Decoder<S> {
             entries: HashMap::new(),
             cached_bytes: 0,
             uses_registry: false,
+            has_live_subject: None,
             has_longs: false,
             poll: 0,
             misses: 0,
@@ -244,6 +254,18 @@ impl<S> Decoder<S> {
     /// Whether bytes that fail to decode are [`Decoded::Invalid`]. Once true, it stays true.
     pub fn uses_registry(&self) -> bool {
         self.uses_registry
+    }
+
+    /// Whether the topic's consumers need a schema id, by its subject or by earlier records. Only the first call asks the registry, and an
+    /// outage counts as no subject.
+    pub async fn has_schema(&mut self) -> bool {
+        if !self.uses_registry && self.has_live_subject.is_none() {
+            let client = self.client.clone().retrying(Duration::ZERO);
+            let subject = self.part.subject(&self.topic);
+            let latest = tokio::time::timeout(SUBJECT_PATIENCE, Box::pin(client.latest(&subject))).await;
+            self.has_live_subject = Some(matches!(latest, Ok(Ok(_))));
+        }
+        self.uses_registry || self.has_live_subject == Some(true)
     }
 
     fn expects_schema(&self, frame: &Frame) -> bool {

@@ -94,6 +94,16 @@ impl Schema {
     pub fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
         self.language.encode(json)
     }
+
+    /// Like [`Schema::encode`], but a string needs no quotation marks.
+    pub fn encode_text(&self, text: &str) -> Result<Vec<u8>, String> {
+        match self.encode(text) {
+            Err(why) if !text.trim_start().starts_with(['{', '[', '"']) => {
+                self.encode(&serde_json::Value::from(text).to_string()).or(Err(why))
+            }
+            encoded => encoded,
+        }
+    }
 }
 
 impl Typed for Schema {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use client::{ClientError, Cluster, Connection, REPORT_CLIENT_ID};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use protocol::messages::CallRegistryRequest;
-use registry::subject::{DEFAULT_CONTEXT, qualify, split};
+use registry::subject::{DEFAULT_CONTEXT, names_record_of, qualify, split};
 use registry::wire::SchemaId;
 use registry::{Format, LEVELS_MAX, REFERENCES_MAX, SOURCE_BYTES_MAX, Source};
 use serde::Deserialize;
@@ -218,6 +218,13 @@ impl Client {
     pub async fn has_subject(&self, subject: &str) -> Result<bool, Error> {
         let versions = self.optional(&format!("{}/versions?deleted=true", subject_path(subject))).await?;
         Ok(versions.is_some_and(|versions: Vec<IgnoredAny>| !versions.is_empty()))
+    }
+
+    /// Returns the subjects that `TopicRecordNameStrategy` has given to the record types of a topic.
+    pub async fn record_subjects(&self, topic: &str) -> Result<Vec<String>, Error> {
+        let subjects: Option<Vec<String>> =
+            self.optional(&format!("/subjects?subjectPrefix={}-", escaped(topic))).await?;
+        Ok(subjects.into_iter().flatten().filter(|subject| names_record_of(subject, topic)).collect())
     }
 
     /// Returns the id of a subject's latest version.

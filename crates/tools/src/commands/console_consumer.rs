@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 pub use arguments::ConsoleConsumerArgs;
 use arguments::{Plan, Source, Writer};
-use decoding::{Decoding, Texts};
+use decoding::{Decoding, Text, Texts};
 use reader::Reader;
 pub use share_arguments::ConsoleShareConsumerArgs;
 
@@ -185,10 +185,10 @@ fn flush(lines: &mut Vec<u8>) -> io::Result<()> {
 
 fn with_texts(record: &ConsumerRecord, [key, value]: Texts) -> Cow<'_, ConsumerRecord> {
     let mut record = Cow::Borrowed(record);
-    if let Some(key) = key {
+    if let Text::Json(key) = key {
         record.to_mut().key = Some(key.into());
     }
-    if let Some(value) = value {
+    if let Text::Json(value) = value {
         record.to_mut().value = Some(value.into());
     }
     record

@@ -51,6 +51,8 @@ pub(super) enum Question {
         new: Role,
     },
     Serialize(Source),
+    /// See [`Schema::encode_text`].
+    Encode(Source, String),
     /// The child keeps the schema for `Decode`.
     Load(SchemaId, Source),
     /// Each entry has a part with its bytes. The answer has [`Shapes`], and two parts for each success: JSON and its marks.
@@ -209,6 +211,7 @@ impl Worker {
                 with_schema(&reader, |reader| Ok(reader.incompatibilities(&Schema::parse(&writer)?, new)))
             }
             Question::Serialize(source) => with_schema(&source, |schema| schema.serialized()),
+            Question::Encode(source, text) => with_schema(&source, |schema| schema.encode_text(&text)),
             Question::Load(id, source) => with_schema(&source, |schema| {
                 self.schemas.insert(id, schema);
                 Ok(())

@@ -117,6 +117,11 @@ impl Decoding {
         }
     }
 
+    /// See [`Decoder::has_schema`].
+    pub async fn has_schema(&mut self, part: Part) -> bool {
+        self.decoders[part as usize].has_schema().await
+    }
+
     /// Returns why a valid message may have stayed undecoded.
     pub fn failure(&self) -> Option<&str> {
         self.failures.values().next().map(String::as_str)

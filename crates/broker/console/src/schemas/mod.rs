@@ -18,6 +18,7 @@ pub(crate) use self::child::Output;
 pub use self::child::{SCHEMA_CHILD, run_schema_child};
 pub(crate) use self::decoding::{BATCH_RECORDS, Decoding, Field, Fields};
 pub use self::parsers::Parsers;
+pub(crate) use self::parsers::encode;
 use crate::prelude::*;
 
 const PATIENCE: Duration = Duration::from_secs(20);

@@ -48,6 +48,11 @@ impl Parsers {
     }
 }
 
+/// Returns the bytes of a key or a value that follow its schema id. [`ParserError::Invalid`] says why the text does not fit.
+pub(crate) async fn encode(source: Source, text: String) -> Result<Vec<u8>, ParserError> {
+    in_turn(&OWN_CHILDREN, move || ask_own(&Question::Encode(source, text))).await.ok_or_else(busy)?
+}
+
 fn ask_shared<T: DeserializeOwned>(idle: &Arc<Mutex<Idle>>, question: &Question) -> io::Result<Result<T, String>> {
     let child = idle.lock().children.pop();
     let child = child.map_or_else(|| Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX), Ok)?;

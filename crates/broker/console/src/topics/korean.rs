@@ -335,6 +335,33 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Headers, one per line", "헤더(한 줄에 하나씩)"),
     ("by key", "키로 결정"),
+    (
+        "The message was not produced, because the console cannot read its schema: {reason}. To write the text unchanged, choose the schema `none`.",
+        "스키마를 읽을 수 없어 메시지를 보내지 않았습니다: {reason}. 텍스트를 그대로 쓰려면 스키마를 `none`으로 지정하세요.",
+    ),
+    (
+        "The topic has several schemas: {ids}. Choose one by its id.",
+        "이 토픽에는 스키마가 여러 개 있습니다: {ids}. ID로 하나를 지정하세요.",
+    ),
+    (
+        "A schema must be an id or `none`. Leave it empty for the topic's schema.",
+        "스키마는 ID 또는 `none`이어야 합니다. 토픽의 스키마를 쓰려면 비워 두세요.",
+    ),
+    ("The key does not fit [schema {id}](url): {reason}.", "키가 [스키마 {id}](url)에 맞지 않습니다: {reason}."),
+    ("The value does not fit [schema {id}](url): {reason}.", "값이 [스키마 {id}](url)에 맞지 않습니다: {reason}."),
+    (
+        "If the topic has a schema, write JSON. The console encodes it. To override the schema, enter an id or `none`.",
+        "토픽에 스키마가 있으면 JSON으로 입력하세요. 콘솔이 인코딩합니다. 다른 스키마를 쓰려면 ID 또는 `none`을 입력하세요.",
+    ),
+    ("Key schema", "키 스키마"),
+    ("Value schema", "값 스키마"),
+    ("by topic", "토픽으로 결정"),
+    ("key without schema", "스키마 없는 키"),
+    ("no schema", "스키마 없음"),
+    (
+        "The topic has a schema, but this message was written without it. Consumers that use the schema fail on this message.",
+        "토픽에는 스키마가 있지만 이 메시지는 스키마 없이 기록되었습니다. 스키마를 사용하는 컨슈머는 이 메시지에서 실패합니다.",
+    ),
     ("Produce a tombstone, without the value", "값 없이 툼스톤 보내기"),
     (
         "Topics have no setting named “{setting}”. [Show all settings](url)",

@@ -305,6 +305,8 @@ fn the_older_api_replaces_all_settings_of_a_resource() {
         (TOPIC, "t1"),
         &[("retention.ms", SET, Some("7")), ("segment.bytes", SET, Some("2000000"))],
     );
+    let own = [("yeoul.growth.ends", SET, Some("1:0:5")), ("yeoul.table.enable", SET, Some("true"))];
+    alter_one(&mut cluster, (TOPIC, "t1"), &own);
     let mut replace = |of: (i8, &str), configs: &[(&str, Option<&str>)]| {
         let config = |(name, value): &(&str, Option<&str>)| legacy::AlterableConfig {
             name: (*name).to_owned(),
@@ -325,6 +327,7 @@ fn the_older_api_replaces_all_settings_of_a_resource() {
     let null = "Null value not supported for : retention.ms".to_owned();
     assert_eq!(replace((TOPIC, "t1"), &[("retention.ms", None)]), (42, null, some("9"), None));
     assert_eq!(replace((TOPIC, "t1"), &[]), (0, String::new(), None, None));
+    assert_eq!(own.map(|(name, ..)| value(&cluster, (TOPIC, "t1"), name)), [some("1:0:5"), None], "only state stays");
     alter_one(&mut cluster, (BROKER, ""), &[("min.insync.replicas", SET, Some("1"))]);
     let mut replace = |configs| {
         let resources =

@@ -14,6 +14,7 @@ use crate::terminal::failure::{Failure, say};
 
 /// The number of invalid records that get a message.
 const MESSAGES_MAX: usize = 10;
+const NO_ID: &str = "it has no schema id, although the topic has a schema, so deserializers fail on it";
 
 /// The treatment of a key or a value that has a schema id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,8 +38,19 @@ pub struct DecodingPlan {
     pub settings: Settings,
 }
 
-/// The JSON of a record's key and value, if they were decoded.
-pub type Texts = [Option<String>; 2];
+/// What decoding has made of a key or a value.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub enum Text {
+    /// The bytes stay.
+    #[default]
+    Stored,
+    /// The bytes stay, because they lack the topic's schema.
+    WithoutSchema,
+    Json(String),
+}
+
+/// For a record's key, and for its value.
+pub type Texts = [Text; 2];
 
 /// The decoders of all topics.
 pub struct Decoding {
@@ -76,9 +88,9 @@ impl Decoding {
         record: &ConsumerRecord,
         part: Part,
         bytes: &Option<Bytes>,
-    ) -> Result<Result<Option<String>, String>, Failure> {
+    ) -> Result<Result<Text, String>, Failure> {
         let mode = self.modes[part as usize];
-        let Some(bytes) = bytes.as_ref().filter(|_| mode != Mode::Off) else { return Ok(Ok(None)) };
+        let Some(bytes) = bytes.as_ref().filter(|_| mode != Mode::Off) else { return Ok(Ok(Text::Stored)) };
         let ConsumerRecord { topic, partition, offset, .. } = record;
         let explain = |why: &str| format!("Cannot decode the {part} at offset {offset} of {topic}-{partition}: {why}.");
         let raw = |why: &str| format!("{} --{part}-format bytes or hex prints it without decoding.", explain(why));
@@ -95,22 +107,31 @@ impl Decoding {
             }
             _ => Decoded::Plain,
         };
+        let is_plain = mode == Mode::Automatic && decoded == Decoded::Plain;
+        let lacks_id = is_plain && self.decoder(topic, part).has_schema().await;
+        let decoded = if lacks_id { Decoded::Invalid(NO_ID.to_owned()) } else { decoded };
         match (decoded, mode) {
-            (Decoded::Value(json), _) => return Ok(Ok(Some(json))),
+            (Decoded::Value(json), _) => return Ok(Ok(Text::Json(json))),
             (Decoded::Plain, Mode::Required) => return Ok(Err(raw("it has no schema id"))),
             (Decoded::Unknown(why) | Decoded::Invalid(why), Mode::Required) => return Ok(Err(raw(&why))),
             (Decoded::Plain, _) => {}
             (Decoded::Unknown(why), _) => {
                 self.hint(&format!("A {part} of `{topic}` is binary, and seems to have a schema id, but {why}."));
             }
-            (Decoded::Invalid(why), _) => self.report(&explain(&why)),
+            (Decoded::Invalid(why), _) => {
+                self.report(&explain(&why));
+                return Ok(Ok(Text::WithoutSchema));
+            }
         }
-        Ok(Ok(None))
+        Ok(Ok(Text::Stored))
+    }
+
+    fn decoder(&mut self, topic: &Arc<str>, part: Part) -> &mut Decoder {
+        self.decoders.entry((topic.clone(), part)).or_insert_with(|| Decoder::new(self.client.clone(), topic, part))
     }
 
     async fn read(&mut self, topic: &Arc<str>, part: Part, frame: &Frame<'_>) -> Result<Decoded<String>, String> {
-        let new = || Decoder::new(self.client.clone(), topic, part);
-        let decoder = self.decoders.entry((topic.clone(), part)).or_insert_with(new);
+        let decoder = self.decoder(topic, part);
         if decoder.lacks(frame) {
             Box::pin(decoder.fetch(frame)).await.map_err(|error| error.0)?;
         }
@@ -128,7 +149,9 @@ impl Decoding {
         self.invalid += 1;
         match self.invalid {
             ..MESSAGES_MAX => say(format_args!("{message} The output has its bytes.")),
-            MESSAGES_MAX => say(format_args!("{message} The output has its bytes. Further records get no message.")),
+            MESSAGES_MAX => say(format_args!(
+                "{message} The output has its bytes. Further records get no message. --output json marks each."
+            )),
             _ => {}
         }
     }

@@ -4,7 +4,7 @@ use client::ConsumerRecord;
 use protocol::records::{Header, TimestampType};
 use serde::Serialize;
 
-use super::decoding::Texts;
+use super::decoding::{Text, Texts};
 use crate::field_type::FieldType;
 
 /// The data types of keys and values.
@@ -27,6 +27,10 @@ struct Line<'a> {
     timestamp: Option<i64>,
     timestamp_type: Option<&'a str>,
     headers: Vec<HeaderLine>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    key_lacks_schema: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    value_lacks_schema: bool,
 }
 
 #[derive(Serialize)]
@@ -54,6 +58,8 @@ impl JsonWriter {
             timestamp: has_time.then_some(record.timestamp),
             timestamp_type: has_time.then_some(timestamp_type),
             headers: record.headers.iter().map(header).collect(),
+            key_lacks_schema: key == Text::WithoutSchema,
+            value_lacks_schema: value == Text::WithoutSchema,
         };
         let key = field(self.key_type, record.key.as_deref(), key)?;
         let value = field(self.value_type, record.value.as_deref(), value)?;
@@ -66,9 +72,12 @@ impl JsonWriter {
 }
 
 /// Decoded JSON stays text, so that decimals keep their digits.
-fn field(field_type: FieldType, bytes: Option<&[u8]>, decoded: Option<String>) -> Result<String, String> {
+fn field(field_type: FieldType, bytes: Option<&[u8]>, decoded: Text) -> Result<String, String> {
     let Some(bytes) = bytes else { return Ok("null".to_owned()) };
-    decoded.map_or_else(|| Ok(field_type.json(bytes)?.to_string()), Ok)
+    match decoded {
+        Text::Json(json) => Ok(json),
+        Text::Stored | Text::WithoutSchema => Ok(field_type.json(bytes)?.to_string()),
+    }
 }
 
 fn header(header: &Header) -> HeaderLine {

@@ -82,12 +82,7 @@ impl Encoder {
         let Encoder { id, part, schema } = self;
         let invalid = |why| format!("Invalid {part} on line number {number} for schema {id}: {why}");
         let text = str::from_utf8(text).map_err(|error| invalid(error.to_string()))?;
-        let encoded = match schema.encode(text) {
-            Err(why) if *part == Part::Key && !text.starts_with(['{', '[', '"']) => {
-                schema.encode(&Value::from(text).to_string()).or(Err(why))
-            }
-            encoded => encoded,
-        };
+        let encoded = if *part == Part::Key { schema.encode_text(text) } else { schema.encode(text) };
         Ok([id.prefix(), encoded.map_err(invalid)?].concat().into())
     }
 }

@@ -47,6 +47,9 @@ pub(crate) struct Content {
     /// Why the field is not decoded, in English.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decoding_error: Option<String>,
+    /// It is true if the field names no schema, although the topic has one. Deserializers fail on such a field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lacks_schema: Option<bool>,
 }
 
 impl From<&Excerpt> for Content {
@@ -54,7 +57,16 @@ impl From<&Excerpt> for Content {
         let text = excerpt.readable().map(str::to_owned);
         let base64 = text.is_none().then(|| BASE64.encode(&excerpt.bytes));
         let (schema_id, decoding_error) = (excerpt.schema.map(|id| id.to_string()), excerpt.decoding_error.clone());
-        Content { text, base64, bytes: excerpt.size, truncated: excerpt.is_cut, schema_id, decoding_error }
+        let lacks_schema = excerpt.lacks_schema.then_some(true);
+        Content {
+            text,
+            base64,
+            bytes: excerpt.size,
+            truncated: excerpt.is_cut,
+            schema_id,
+            decoding_error,
+            lacks_schema,
+        }
     }
 }
 

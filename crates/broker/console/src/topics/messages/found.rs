@@ -28,6 +28,8 @@ pub(crate) struct Excerpt {
     /// The schema that the field names. Without a `decoding_error`, `bytes` has the decoded text.
     pub schema: Option<SchemaId>,
     pub decoding_error: Option<String>,
+    /// Whether the field names no schema, although the topic has one.
+    pub lacks_schema: bool,
 }
 
 impl Excerpt {
@@ -39,6 +41,7 @@ impl Excerpt {
             is_cut: kept.len() < bytes.len(),
             schema: None,
             decoding_error: None,
+            lacks_schema: false,
         }
     }
 

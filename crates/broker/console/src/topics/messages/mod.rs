@@ -11,9 +11,11 @@ mod rows;
 mod scan;
 mod searchers;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use metadata::Topic;
+use registry::wire::SchemaId;
 
 pub(crate) use self::content::indented_within;
 use self::content::{Content, Format};
@@ -262,6 +264,27 @@ pub(super) async fn read_one(
         None if summary.unavailable.is_empty() => Err(Error::not_found(page::missing_text(cx, partition, offset))),
         None => Err(Error::unavailable(reasons(cx, &summary.unavailable))),
     }
+}
+
+/// Returns the schemas of the newest keys or values. It is empty if most of them have none.
+pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>, of_keys: bool) -> Result<BTreeSet<SchemaId>> {
+    let selection = Selection {
+        topic,
+        partition: None,
+        position: Position::End,
+        direction: Direction::Backward,
+        filter: Filter::default(),
+        extraction: Extraction { bytes_max: 0, coordinator: None },
+        uses_schemas: true,
+        limit: 20,
+    };
+    let (found, summary) = reading::read(cx, selection).await?;
+    let fields: Vec<Excerpt> = found.into_iter().filter_map(|it| if of_keys { it.key } else { it.value }).collect();
+    // A binary key or a number often resembles an unknown id.
+    let counts_unknown = !of_keys && summary.undecoded.is_some();
+    let ids: Vec<SchemaId> =
+        fields.iter().filter_map(|it| if counts_unknown { it.schema } else { it.decoded_with() }).collect();
+    Ok(if 2 * ids.len() >= fields.len() { BTreeSet::from_iter(ids) } else { BTreeSet::new() })
 }
 
 /// A part of a message.

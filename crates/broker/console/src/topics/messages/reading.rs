@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use formats::decoder::Part;
 use futures::future::join_all;
 use metadata::Topic;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -188,10 +189,10 @@ impl Reading {
             let damaged;
             (scan, decoding, damaged) = tokio::task::spawn_blocking(accept).await.ok()?;
             self.fail_damaged(damaged);
-            self.events.send(Event::Messages(scan.take_certain())).ok()?;
+            self.send(scan.take_certain(), decoding.as_mut()).await?;
             reads = scan.reads();
         }
-        self.events.send(Event::Messages(scan.take_all())).ok()?;
+        self.send(scan.take_all(), decoding.as_mut()).await?;
         Some(Summary {
             searched: scan.searched,
             timed_out: !reads.is_empty(),
@@ -200,6 +201,18 @@ impl Reading {
             unavailable: unavailable(&self.failures),
             undecoded: decoding.and_then(|decoding| decoding.undecoded),
         })
+    }
+
+    /// Marks the fields that lack the topic's schema, and sends the messages. Returns `None` if the receiver has left.
+    async fn send(&self, mut messages: Vec<Found>, mut decoding: Option<&mut Decoding>) -> Option<()> {
+        for found in &mut messages {
+            for (part, field) in [(Part::Key, &mut found.key), (Part::Value, &mut found.value)] {
+                if let (Some(field), Some(decoding)) = (field, &mut decoding) {
+                    field.lacks_schema = field.schema.is_none() && decoding.has_schema(part).await;
+                }
+            }
+        }
+        self.events.send(Event::Messages(messages)).ok()
     }
 
     fn fail_damaged(&mut self, partitions: Vec<i32>) {

@@ -121,6 +121,8 @@ impl Rows {
                         Some(Transaction::Pending) => { span.warning { (t!(cx, "pending")) } " " }
                         _ => {}
                     }
+                    @if lacks_schema(&found.key) { span.warning { (t!(cx, "key without schema")) } " " }
+                    @if lacks_schema(&found.value) { span.warning { (t!(cx, "no schema")) } " " }
                     @if let Some(id) = schema { span.quiet { (t!(cx, "schema {id}", id = id.to_string())) } " " }
                     @match &shown {
                         Some((text, is_hex)) => { @if *is_hex { span.quiet { (t!(cx, "hex")) } " " } (self.line(text)) }
@@ -181,9 +183,16 @@ impl Rows {
     }
 }
 
+fn lacks_schema(field: &Option<Excerpt>) -> bool {
+    field.as_ref().is_some_and(|field| field.lacks_schema)
+}
+
 fn notes(cx: &Context, found: &Found) -> Markup {
     let [key, value] = [&found.key, &found.value].map(|field| field.as_ref()?.decoding_error.as_ref());
     html! {
+        @if lacks_schema(&found.key) || lacks_schema(&found.value) {
+            p.more { (t!(cx, "The topic has a schema, but this message was written without it. Consumers that use the schema fail on this message.")) }
+        }
         @if key.or(value).is_some() {
             p.more {
                 @if let Some(why) = key { (t!(cx, "The key seems to have a schema id, but is not decoded: {reason}.", reason = why)) " " }

@@ -4,6 +4,7 @@
 //! for the bytes of the original message, and a line break in an edited field is a single LF.
 
 use bytes::Bytes;
+use formats::decoder::Part;
 use protocol::records::Header;
 use serde::Deserialize;
 
@@ -76,9 +77,13 @@ impl Draft {
     }
 
     /// Returns the message of a form that started with this message. The error is the number of an invalid line of headers.
-    pub fn edited(self, fields: &Fields) -> Result<Draft, usize> {
+    pub fn edited(mut self, fields: &Fields) -> Result<Draft, usize> {
         let shown = self.fields();
         let (value, headers) = (with_line_feeds(&fields.value), with_line_feeds(&fields.headers));
+        // The original's schema id does not describe a new text.
+        for (part, is_new) in [(Part::Key, fields.key != shown.key), (Part::Value, value != shown.value)] {
+            self.headers.retain(|header| !is_new || header.key != part.header());
+        }
         let new_key = || (!fields.key.is_empty()).then(|| fields.key.clone().into());
         let value = self.value.filter(|_| value == shown.value).unwrap_or_else(|| value.into());
         Ok(Draft {

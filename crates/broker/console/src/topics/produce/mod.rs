@@ -1,6 +1,7 @@
 //! Produces a new message, or a message of the topic again.
 
 mod draft;
+mod encoding;
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData
 use protocol::records::{BatchBuilder, Header};
 
 use self::draft::{Draft, Fields};
+use self::encoding::{NO_SCHEMA, encoded};
 use super::header::{check_partition, find, find_previewed, parse_partition};
 use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
 use super::messages::{Encoding, is_internal, partition_for_key, read_one};
@@ -31,7 +33,7 @@ pub(super) fn routes(routes: &mut Routes) {
     routes.create("/topics/{name}/messages", Doc("produceMessage", "Produces a message with acks=all."), create);
 }
 
-/// Text, which becomes UTF-8, or any bytes.
+/// Text, or any bytes. In a key or a value with a schema, text is JSON that the console encodes. Other text becomes UTF-8.
 #[derive(Deserialize, JsonSchema)]
 #[serde(untagged, deny_unknown_fields)]
 #[schemars(rename = "NewContent")]
@@ -64,11 +66,15 @@ struct NewMessage {
     value: Option<Content>,
     #[serde(default)]
     headers: Vec<NewHeader>,
+    /// The id of the key's schema, or `none`. The default is the topic's schema, and `none` for `base64`.
+    key_schema: Option<String>,
+    /// The same for the value.
+    value_schema: Option<String>,
     /// Copies key, value and headers from this message. It needs the permission `Read`.
     copy_of: Option<Place>,
     /// The default is the partition of the copied message, else the partition of the key, else any partition.
     partition: Option<i32>,
-    /// Only checks the permission and chooses the partition.
+    /// Only checks the permission and the schemas, and chooses the partition.
     #[serde(default)]
     dry_run: bool,
 }
@@ -98,18 +104,24 @@ async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
     check_topic(&cx, &topic)?;
     let (requested, dry_run) = (new.partition.or(new.copy_of.map(|place| place.partition)), new.dry_run);
     let is_empty = new.key.is_none() && new.value.is_none();
+    let choice = |choice: &Option<String>, content: &Option<Content>| match (choice, content) {
+        (None, Some(Content::Binary { .. })) => NO_SCHEMA.to_owned(),
+        _ => choice.clone().unwrap_or_default(),
+    };
+    let (key_schema, value_schema) = (choice(&new.key_schema, &new.key), choice(&new.value_schema, &new.value));
     let draft = match new.copy_of {
         Some(place) if is_empty && new.headers.is_empty() => original(&cx, &topic, place).await?,
         None if !is_empty => draft_of(&cx, new)?,
         _ => return Err(Error::invalid(t!(cx, "Send either `copy_of`, or a message with `key` or `value`."))),
     };
+    let draft = encoded(&cx, &topic, draft, [&key_schema, &value_schema]).await?;
     let partition = choose_partition(&cx, &topic, requested, &draft)?;
     let offset = if dry_run { None } else { Some(produce(&cx, &topic, partition, &draft).await?) };
     Ok(ProducedMessage { topic: topic.name.to_string(), partition, offset, dry_run })
 }
 
 /// Produces the text of a form as a message without a key.
-pub(crate) async fn produce_text(cx: &Context, topic: &Topic, value: String) -> Result<()> {
+pub(crate) async fn produce_text(cx: &Context, topic: &Arc<Topic>, value: String) -> Result<()> {
     check_topic(cx, topic)?;
     let form = Form { fields: Fields { value, ..Fields::default() }, ..Form::default() };
     produce_form(cx, topic, &form, Draft::default()).await.map(drop)
@@ -208,6 +220,8 @@ struct Form {
     #[serde(flatten)]
     fields: Fields,
     partition: String,
+    key_schema: String,
+    value_schema: String,
     topic_id: Option<String>,
     /// `partition-offset` of the message that the form started with.
     original: Option<String>,
@@ -275,7 +289,7 @@ async fn submit(cx: Context, mut form: Form) -> Result<Response> {
     })
 }
 
-async fn produce_form(cx: &Context, topic: &Topic, form: &Form, started_with: Draft) -> Result<Place> {
+async fn produce_form(cx: &Context, topic: &Arc<Topic>, form: &Form, started_with: Draft) -> Result<Place> {
     let invalid = |line| {
         let text = t!(
             cx,
@@ -288,6 +302,7 @@ async fn produce_form(cx: &Context, topic: &Topic, form: &Form, started_with: Dr
         return Err(invalid(HEADERS_MAX + 1));
     }
     let draft = started_with.edited(&form.fields).map_err(invalid)?;
+    let draft = encoded(cx, topic, draft, [&form.key_schema, &form.value_schema]).await?;
     let partition = choose_partition(cx, topic, parse_partition(cx, topic, Some(&form.partition))?, &draft)?;
     Ok(Place { partition, offset: produce(cx, topic, partition, &draft).await? })
 }
@@ -314,6 +329,9 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, er
             @if is_hidden { small { (t!(cx, "The form cannot show these bytes of the original message. Leave the field empty to produce them unchanged.")) } }
         }
     };
+    let schema = |label: Markup, name: &str, choice: &str| {
+        ui::input(label, name, choice, error).attribute("size", 10).attribute("placeholder", plain(&t!(cx, "by topic")))
+    };
     let has_wrong_headers = error.is_some_and(|error| error.field == Some("headers"));
     // A parser of HTML drops the first line break of a `<textarea>`.
     html! {
@@ -323,6 +341,9 @@ fn fields(cx: &Context, topic: &Topic, form: &Form, original: Option<&Draft>, er
         (kept(hides_key))
         label.wide { (t!(cx, "Value")) " " textarea name="value" rows="7" spellcheck="false" { "\n" (form.fields.value) } }
         (kept(hides_value))
+        (schema(t!(cx, "Key schema"), "key_schema", &form.key_schema))
+        (schema(t!(cx, "Value schema"), "value_schema", &form.value_schema))
+        small { (t!(cx, "If the topic has a schema, write JSON. The console encodes it. To override the schema, enter an id or `none`.")) }
         label.wide {
             (t!(cx, "Headers, one per line")) " "
             textarea name="headers" rows="2" spellcheck="false" placeholder="trace-id: 5e2b6576" aria-invalid=[has_wrong_headers.then_some("true")] { "\n" (form.fields.headers) }

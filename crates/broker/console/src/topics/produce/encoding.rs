@@ -1,0 +1,139 @@
+//! Encodes the texts of a new message with the schemas of its topic, because the topic's deserializers fail on plain JSON.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use formats::decoder::{Frame, Part};
+use formats::remote::{self, Client};
+use metadata::Topic;
+use registry::ParserError;
+use registry::wire::{SchemaId, parse_guid};
+
+use super::draft::Draft;
+use crate::prelude::*;
+use crate::schemas::{self, Registry};
+use crate::topics::messages::recent_schemas;
+
+/// The choice that leaves a key or a value unchanged.
+pub(super) const NO_SCHEMA: &str = "none";
+/// An error lists at most this many record types.
+const RECORD_TYPES_MAX: usize = 20;
+
+/// Encodes the key and the value, unless they already name a schema. A choice is an id, [`NO_SCHEMA`], or empty for the topic's schema.
+pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, choices: [&str; 2]) -> Result<Draft> {
+    let client = Client::through(Box::new(Registry::new(cx)));
+    for (part, field) in [(Part::Key, &mut draft.key), (Part::Value, &mut draft.value)] {
+        let Some(bytes) = field.as_mut().filter(|bytes| !names_schema(part, bytes, &draft.headers)) else { continue };
+        let encoder = Encoder { cx, client: &client, topic, part };
+        if let Some(id) = encoder.chosen(choices[part as usize].trim()).await? {
+            *bytes = encoder.encode(id, bytes).await?.into();
+        }
+    }
+    Ok(draft)
+}
+
+fn names_schema(part: Part, bytes: &[u8], headers: &[protocol::records::Header]) -> bool {
+    Frame::of(part, bytes, headers.iter().map(|header| (&*header.key, header.value.as_deref()))).is_some()
+}
+
+struct Encoder<'a> {
+    cx: &'a Context,
+    client: &'a Client,
+    topic: &'a Arc<Topic>,
+    part: Part,
+}
+
+impl Encoder<'_> {
+    async fn chosen(&self, choice: &str) -> Result<Option<SchemaId>> {
+        let cx = self.cx;
+        let invalid = |text| Error::invalid(text).field(["key_schema", "value_schema"][self.part as usize]);
+        if choice == NO_SCHEMA {
+            return Ok(None);
+        }
+        if !choice.is_empty() {
+            let id = choice.parse().ok().map(SchemaId::Number).or_else(|| parse_guid(choice).map(SchemaId::Guid));
+            return id.map(Some).ok_or_else(|| {
+                invalid(t!(cx, "A schema must be an id or `none`. Leave it empty for the topic's schema."))
+            });
+        }
+        let ids = self.topic_schemas().await?;
+        if ids.len() > 1 {
+            let links = html! { @for (index, id) in ids.iter().map(SchemaId::to_string).enumerate() {
+                @if index > 0 { ", " }
+                a href=(urls::schema(&id)) { (id) }
+            } };
+            return Err(invalid(t!(cx, "The topic has several schemas: {ids}. Choose one by its id.", ids = links)));
+        }
+        Ok(ids.first().copied())
+    }
+
+    /// The subjects of a mirrored topic and those of `RecordNameStrategy` do not name the topic. Only its messages show them.
+    async fn topic_schemas(&self) -> Result<BTreeSet<SchemaId>> {
+        let ids = self.latest_versions().await.map_err(|error| self.unreadable(error))?;
+        if ids.is_empty() && self.cx.allows(Operation::Read, ResourceType::Topic, &self.topic.name) {
+            return recent_schemas(self.cx, Arc::clone(self.topic), self.part == Part::Key).await;
+        }
+        Ok(ids)
+    }
+
+    async fn latest_versions(&self) -> Result<BTreeSet<SchemaId>, remote::Error> {
+        let subjects = match self.client.latest(&self.part.subject(&self.topic.name)).await {
+            Err(remote::Error::Unknown(_)) if self.part == Part::Key => Vec::new(),
+            Err(remote::Error::Unknown(_)) => self.client.record_subjects(&self.topic.name).await?,
+            id => return Ok(BTreeSet::from([SchemaId::Number(id?)])),
+        };
+        let mut ids = BTreeSet::new();
+        for subject in subjects.iter().take(RECORD_TYPES_MAX) {
+            ids.insert(SchemaId::Number(self.client.latest(subject).await?));
+        }
+        Ok(ids)
+    }
+
+    async fn encode(&self, id: SchemaId, text: &[u8]) -> Result<Vec<u8>> {
+        let registered = self.client.schema(id, &self.part.subject(&self.topic.name)).await;
+        let source = registered.map_err(|error| self.unreadable(error))?.source;
+        let text = str::from_utf8(text).map_err(|error| self.mismatch(id, &error.to_string()))?;
+        match schemas::encode(source, text.to_owned()).await {
+            Ok(payload) => Ok([id.prefix(), payload].concat()),
+            Err(ParserError::Invalid(why)) => Err(self.mismatch(id, &why)),
+            Err(ParserError::Unavailable(why)) => Err(self.unreadable(remote::Error::Unavailable(why))),
+        }
+    }
+
+    fn mismatch(&self, id: SchemaId, reason: &str) -> Error {
+        let (cx, id) = (self.cx, id.to_string());
+        let url = urls::schema(&id);
+        match self.part {
+            Part::Key => Error::invalid(t!(
+                cx,
+                "The key does not fit [schema {id}](url): {reason}.",
+                id = id,
+                url = url,
+                reason = reason
+            ))
+            .field("key"),
+            Part::Value => Error::invalid(t!(
+                cx,
+                "The value does not fit [schema {id}](url): {reason}.",
+                id = id,
+                url = url,
+                reason = reason
+            ))
+            .field("value"),
+        }
+    }
+
+    fn unreadable(&self, error: remote::Error) -> Error {
+        let (cx, reason) = (self.cx, error.to_string());
+        let text = t!(
+            cx,
+            "The message was not produced, because the console cannot read its schema: {reason}. To write the text unchanged, choose the schema `none`.",
+            reason = reason.trim_end_matches('.')
+        );
+        match error {
+            remote::Error::Unavailable(_) => Error::unavailable(text),
+            remote::Error::Denied(_) => Error::forbidden(text),
+            _ => Error::invalid(html! { (text) " " (schemas::registry_hint(cx)) }),
+        }
+    }
+}
