@@ -145,7 +145,10 @@ impl Copier<'_> {
     /// Commits the newest complete manifest, if it is newer than the pointer.
     async fn adopt(&self, pointer: &TierPointer, listing: &Listing<'_>) -> Result<bool, TierError> {
         let Leader { node, tier, folder, .. } = self.leader;
-        // The owner's records must not replace those of a copy.
+        // Another copy of the cluster also leaves newer manifests. But only the own commits let a log start above the pointer.
+        if self.leader.partition().is_none_or(|led| led.log.log_start_offset() <= pointer.end) {
+            node.tier_store()?.await_ownership().await?;
+        }
         if node.published().image.tiers.is_barred() {
             return Err(StoreError::Barred.into());
         }
