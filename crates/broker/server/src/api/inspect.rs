@@ -83,6 +83,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         Kind::Reading => Ok(sampling::answer_reading(broker).await),
         kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
         Kind::Offer => offers::answer(&broker.node, &broker.partitions.served, request.payload).await,
+        Kind::Seed => offers::answer_seed(&broker.partitions.served, request.payload),
         Kind::SchemaFeed => schemas::feed::answer(broker, request.payload).await,
         Kind::SchemaWrite => {
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;

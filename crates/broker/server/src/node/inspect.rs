@@ -33,23 +33,15 @@ pub(crate) enum Kind {
     SchemaWrite = 7,
     /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pulses`). Only for controllers.
     Pulse = 8,
+    /// An offset of a partition, and a producer snapshot for a replica that starts there (`partitions::scrub::offers`).
+    Seed = 9,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
-        [
-            Kind::Request,
-            Kind::Changes,
-            Kind::Reading,
-            Kind::Lookups,
-            Kind::HotKeys,
-            Kind::Offer,
-            Kind::SchemaFeed,
-            Kind::SchemaWrite,
-            Kind::Pulse,
-        ]
-        .into_iter()
-        .find(|kind| *kind as i8 == code)
+        use Kind::{Changes, HotKeys, Lookups, Offer, Pulse, Reading, SchemaFeed, SchemaWrite, Seed};
+        let all = [Kind::Request, Changes, Reading, Lookups, HotKeys, Offer, SchemaFeed, SchemaWrite, Pulse, Seed];
+        all.into_iter().find(|kind| *kind as i8 == code)
     }
 }
 

@@ -91,9 +91,8 @@ impl History {
         let Some(value) = record.value.filter(|_| !header.is_control()) else { return };
         let first =
             *self.offsets.borrow_mut().entry(*value.first_chunk().expect("a value has an id")).or_insert(offset);
-        // As in Kafka, a replica that starts after the deleted records cannot recognize their repetition.
         assert!(
-            first == offset || record.timestamp < self.expired_below_ms(),
+            first == offset,
             "the record at partition={partition} offset={offset} is a duplicate of offset={first}"
         );
     }

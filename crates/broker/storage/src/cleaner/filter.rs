@@ -143,7 +143,7 @@ impl<'a> Filter<'a> {
         let last_of_producer = || {
             let Some(last) = self.producers.get(&header.producer_id) else { return false };
             match last.data_offset {
-                Some(offset) => offset == header.last_offset(),
+                Some(offset) => offset <= header.last_offset() && !header.is_control(),
                 None => header.is_control() && header.producer_epoch == last.epoch,
             }
         };

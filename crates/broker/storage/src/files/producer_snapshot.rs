@@ -1,7 +1,7 @@
 //! `N.snapshot`: the producer state at offset N.
 //!
-//! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of 46 bytes. Only the
-//! last batch of each producer is stored.
+//! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of 46 bytes. An entry
+//! describes one batch. Apache Kafka writes one entry for each producer, and uses the last of several.
 //!
 //! A log adds the [`Stamp`] of its partition (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores them.
 

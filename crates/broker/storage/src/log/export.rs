@@ -150,7 +150,7 @@ impl Export {
     pub fn finish(self) -> Result<Exported, ExportError> {
         let producers =
             self.checked(self.check_last_epoch().and_then(|()| self.log.rebuild_producers(self.offsets.end)))?;
-        let producers = producer_snapshot::encode(producers.to_snapshot(), None).into();
+        let producers = producer_snapshot::encode(producers.to_full_snapshot(), None).into();
         Ok(Exported { end_offset: self.next_offset, epochs: self.epochs, producers })
     }
 

@@ -12,7 +12,7 @@ use crate::StorageError;
 use crate::cleaner::is_placeholder;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::{names, store_whole};
-use crate::producers::Producers;
+use crate::producers::{Producers, sequences_below};
 use crate::segment::{PartitionDir, Segment, SegmentError};
 
 /// The producer state at an offset that is not in a segment yet.
@@ -29,7 +29,7 @@ impl PendingSnapshot {
     }
 
     fn at_checkpoint(offset: i64, producers: &Producers) -> PendingSnapshot {
-        PendingSnapshot { offset, at_roll: false, entries: producers.to_snapshot() }
+        PendingSnapshot { offset, at_roll: false, entries: producers.to_full_snapshot() }
     }
 
     pub(super) fn encode(&self, partition_dir: &PartitionDir) -> Vec<u8> {
@@ -235,6 +235,7 @@ pub(super) fn snapshot_offsets<'a>(file_names: impl Iterator<Item = &'a str>) ->
 }
 
 /// Returns the newest intact snapshot within the offsets of the segments. An older one lacks the markers of deleted segments.
+/// If all have outdated transactions, returns only the deleted batches.
 pub(super) fn newest_snapshot(
     partition_dir: &PartitionDir,
     offsets: &[i64],
@@ -242,12 +243,16 @@ pub(super) fn newest_snapshot(
     segments: &[Arc<Segment>],
     is_compacted: bool,
 ) -> Option<(i64, Producers)> {
-    offsets.iter().rev().filter(|offset| within.contains(offset)).find_map(|offset| {
-        let entries = partition_dir.load_snapshot(*offset)?;
+    let mut deleted = Vec::new();
+    for offset in offsets.iter().rev().filter(|offset| within.contains(offset)) {
+        let Some(entries) = partition_dir.load_snapshot(*offset) else { continue };
         // Retention and the tier also remove the first batch of a transaction, and then only the snapshot knows its producer.
-        let is_usable = !is_compacted || is_current(&entries, *offset, segments);
-        is_usable.then(|| (*offset, Producers::from_snapshot(&entries)))
-    })
+        if !is_compacted || is_current(&entries, *offset, segments) {
+            return Some((*offset, Producers::from_snapshot(&entries)));
+        }
+        deleted = sequences_below(entries, *within.start());
+    }
+    (!deleted.is_empty()).then(|| (*within.start(), Producers::from_snapshot(&deleted)))
 }
 
 /// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended. Apache Kafka can

@@ -11,8 +11,8 @@ use super::Log;
 use super::producer_files::{PendingSnapshot, snapshot_path};
 use crate::files::producer_snapshot;
 use crate::files::{load_whole, names, store_whole};
-use crate::producers::Producers;
-use crate::{AppendError, StorageError};
+use crate::producers::{Producers, sequences_below};
+use crate::{AppendError, ProducerEntry, StorageError};
 
 /// What the metadata allows retention to delete. Both offsets are 0 after a start.
 #[derive(Default)]
@@ -47,10 +47,19 @@ impl Log {
         self.dir().join(names::of_offset(offset, names::PRODUCER_SEED))
     }
 
-    pub(crate) fn store_seed(&self, offset: i64, producers: &Producers) -> Result<(), StorageError> {
+    /// Returns the seed for a replica that starts at `offset`: the earlier batches that their producers can still retry.
+    pub fn seed_at(&self, offset: i64) -> Vec<ProducerEntry> {
+        sequences_below(self.writer.lock().producers.to_full_snapshot(), offset)
+    }
+
+    /// Stores the producers with which a [restart](Log::restart_at) at `offset` begins. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error. The records stay unchanged.
+    pub fn store_seed(&self, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
         // The journal would restore the directory of a new log, but not the seed in it.
         self.flush_new_names(&mut self.destage.lock())?;
-        let bytes = PendingSnapshot::at_roll(offset, producers).encode(&self.partition_dir);
+        let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_stamp());
         Ok(store_whole(&*self.partition_dir.disk, &self.seed_path(offset), &bytes)?)
     }
 
@@ -60,7 +69,7 @@ impl Log {
         let disk = &*self.partition_dir.disk;
         let Some(seed) = load_whole(disk, &self.seed_path(offset))? else { return Ok(Producers::default()) };
         if producer_snapshot::decode(&seed).is_err() {
-            tracing::warn!(log = %self.id, offset, "the producer state from the tier is damaged, so a retried batch can appear twice");
+            tracing::warn!(log = %self.id, offset, "the producer state at the log start offset is damaged, so a retried batch can appear twice");
         }
         self.create_first_segment()?;
         self.destage.lock().finished = false;
@@ -68,14 +77,18 @@ impl Log {
         self.rebuild_producers(offset)
     }
 
-    /// Gives an empty copy in another log directory the producers of the records that only the tier has.
+    /// Gives an empty copy in another log directory the producers of the records below its start.
     pub(super) fn seed_copy(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
         let offset = copy.log_start_offset();
-        if self.config.load().local_retention.is_none() || offset == 0 || !copy.is_empty() || copy.producer_count() > 0
-        {
+        if offset == 0 || !copy.is_empty() || copy.producer_count() > 0 {
             return Ok(());
         }
-        copy.store_seed(offset, &self.rebuild_producers(offset)?)?;
+        let is_tiered = self.config.load().local_retention.is_some();
+        let seed = if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.seed_at(offset) };
+        if seed.is_empty() {
+            return Ok(());
+        }
+        copy.store_seed(offset, seed)?;
         copy.restart_copy(offset)
     }
 

@@ -6,7 +6,6 @@ use super::LogDir;
 use super::context::Context;
 use super::parallel::in_parallel;
 use crate::log::{Log, Truncation};
-use crate::producers::Producers;
 use crate::{AppendError, ProducerEntry, StorageError};
 
 /// The start of a log from the tier.
@@ -33,7 +32,7 @@ impl LogDir {
     }
 
     fn restart_together(&self, restarts: &[Restart]) -> Result<(), AppendError> {
-        let seed = |it: &Restart| it.log.store_seed(it.offset, &Producers::from_snapshot(&it.producers));
+        let seed = |it: &Restart| it.log.store_seed(it.offset, it.producers.clone());
         in_parallel(restarts, || seed)?;
         let begun = restarts.iter().map(|it| it.log.begin_restart(it.offset, it.leader_epoch));
         Ok(self.context.finish_truncations(begun.collect::<Result<_, _>>()?)?)

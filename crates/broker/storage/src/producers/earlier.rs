@@ -1,7 +1,7 @@
 //! The batches of a producer that its state no longer contains, but that it can still retry.
 //!
 //! The last five batches do not identify every retry, for three reasons:
-//! - A producer snapshot has only the last batch.
+//! - A producer snapshot of Apache Kafka has only the last batch.
 //! - Java's producer limits its requests for each broker. While it waits for a former leader, it sends any number of batches to the new leader.
 //! - A batch can fail after its append, for example by a timeout, while later batches succeed.
 //!

@@ -34,6 +34,12 @@ fn is_sequence_after(sequence: i32, other: i32) -> bool {
     (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
 }
 
+/// Returns the batches below an offset, for a log that starts there. Omits the transactions, whose markers that log may never get.
+pub(crate) fn sequences_below(entries: Vec<ProducerEntry>, offset: i64) -> Vec<ProducerEntry> {
+    let below = entries.into_iter().filter(|entry| (0..offset).contains(&entry.last_offset));
+    below.map(|entry| ProducerEntry { coordinator_epoch: -1, current_txn_first_offset: -1, ..entry }).collect()
+}
+
 /// The origin of appended records. It determines how strictly they are validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
@@ -112,10 +118,10 @@ impl ProducerError {
     }
 }
 
-/// The last record of a producer.
+/// The last batches of a producer, whose headers compaction keeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastRecord {
-    /// Offset of the record. `None` if the producer wrote only markers in its epoch.
+    /// Last offset of the oldest one. `None` if the producer wrote only markers in its epoch.
     pub data_offset: Option<i64>,
     /// Epoch of the producer.
     pub epoch: i16,
@@ -138,7 +144,7 @@ impl Producers {
     pub fn from_snapshot(entries: &[ProducerEntry]) -> Producers {
         let mut producers = Producers::default();
         for entry in entries {
-            let state = ProducerState::from_entry(entry);
+            let state = ProducerState::from_entry(entry, producers.states.get(&entry.producer_id).map(Box::as_ref));
             if let Some(first_offset) = state.transaction() {
                 producers.transactions.begin(first_offset, entry.producer_id);
             }
@@ -157,11 +163,18 @@ impl Producers {
         self.states.get_mut(&retry.producer_id)?.earlier_batches(retry.producer_epoch)
     }
 
-    /// Returns the entries of a snapshot, sorted by producer id.
+    /// Returns one entry for each producer, sorted by producer id.
     pub fn to_snapshot(&self) -> Vec<ProducerEntry> {
         let mut entries: Vec<_> = self.states.iter().map(|(id, state)| state.to_entry(*id)).collect();
         entries.sort_unstable_by_key(|entry| entry.producer_id);
         entries
+    }
+
+    /// Like [`to_snapshot`](Self::to_snapshot), but a producer first has an entry for each earlier batch that can be in flight.
+    pub(crate) fn to_full_snapshot(&self) -> Vec<ProducerEntry> {
+        let with_earlier =
+            |last: ProducerEntry| self.states[&last.producer_id].earlier_entries(last.producer_id).chain([last]);
+        self.to_snapshot().into_iter().flat_map(with_earlier).collect()
     }
 
     /// Returns the last record of each producer, which compaction must keep.
@@ -301,8 +314,8 @@ impl Producers {
     /// # Errors
     /// `OutOfOrderSequence`: the producer then aborts, and continues with the next epoch.
     pub fn check_old_duplicate(&self, batch: &BatchHeader) -> Result<(), ProducerError> {
-        let ended =
-            self.states.get(&batch.producer_id).filter(|it| batch.is_transactional() && it.transaction().is_none());
+        let state = self.states.get(&batch.producer_id).filter(|_| batch.is_transactional());
+        let ended = state.filter(|it| it.has_marker() && it.transaction().is_none());
         ended.map_or(Ok(()), |state| state.check_records(batch, true))
     }
 

@@ -97,15 +97,16 @@ impl ProducerState {
         }
     }
 
-    pub(super) fn from_entry(entry: &ProducerEntry) -> ProducerState {
+    /// `earlier` has the producer's previous entries in the same snapshot.
+    pub(super) fn from_entry(entry: &ProducerEntry, earlier: Option<&ProducerState>) -> ProducerState {
         let mut state = ProducerState {
             epoch: entry.epoch,
-            batches_len: 0,
+            batches_len: earlier.map_or(0, |earlier| earlier.batches_len),
             coordinator_epoch: entry.coordinator_epoch,
             last_timestamp: entry.timestamp,
             idleness: Idleness::ACTIVE,
             transaction_first_offset: entry.current_txn_first_offset,
-            batches: Default::default(),
+            batches: earlier.map(|earlier| earlier.batches).unwrap_or_default(),
             earlier: None,
         };
         if entry.last_offset >= 0 {
@@ -133,8 +134,28 @@ impl ProducerState {
         }
     }
 
+    /// Returns entries for the kept batches before the last one. Apache Kafka uses the last entry that has not expired, so none of
+    /// these may outlive it.
+    pub(super) fn earlier_entries(&self, producer_id: i64) -> impl Iterator<Item = ProducerEntry> {
+        let earlier = self.kept_batches().split_last().map_or(&[][..], |(_, earlier)| earlier);
+        earlier.iter().map(move |&RecordedBatch { last_offset, timestamp, last_sequence, offset_delta }| {
+            let timestamp = timestamp.min(self.last_timestamp);
+            ProducerEntry { last_offset, timestamp, last_sequence, offset_delta, ..self.to_entry(producer_id) }
+        })
+    }
+
+    /// Returns the batches that outlive their records. A transaction needs only its last, because it aborts after an unknown retry.
+    fn kept_batches(&self) -> &[RecordedBatch] {
+        let count = if self.transaction().is_some() || self.has_marker() { 1 } else { BATCHES_MAX };
+        &self.batches()[self.batches().len().saturating_sub(count)..]
+    }
+
+    pub(super) fn has_marker(&self) -> bool {
+        self.coordinator_epoch >= 0
+    }
+
     pub(super) fn last_record(&self) -> LastRecord {
-        LastRecord { data_offset: self.last().map(|batch| batch.last_offset), epoch: self.epoch }
+        LastRecord { data_offset: self.kept_batches().first().map(|batch| batch.last_offset), epoch: self.epoch }
     }
 
     /// Returns the first offset of the open transaction.

@@ -121,6 +121,25 @@ fn a_producer_expires_by_the_brokers_clock_after_its_last_batch_or_its_load() {
 }
 
 #[test]
+fn a_snapshot_and_compaction_keep_five_batches_of_an_idempotent_producer() {
+    let appended = after([0, 1, 2, 3, 4, 5].map(|sequence| batch(0, sequence, 1, sequence.into())));
+    let entries = appended.to_full_snapshot();
+    assert_eq!(entries[4..], appended.to_snapshot());
+    let loaded = Producers::from_snapshot(&entries);
+    assert!((1..6).all(|sequence| matches!(check(&loaded, batch(0, sequence, 1, 0)), Ok(Admission::Duplicate(_)))));
+    assert_eq!(loaded.last_records()[&7].data_offset, Some(1));
+    assert_eq!(sequences_below(entries.clone(), 3), entries[..2]);
+}
+
+#[test]
+fn a_seed_recognizes_the_retry_of_a_transaction_without_opening_it() {
+    let retry = || batch(0, 0, 1, 0).transactional();
+    let seeded = Producers::from_snapshot(&sequences_below(after([retry()]).to_full_snapshot(), 1));
+    assert!(matches!(check(&seeded, retry()), Ok(Admission::Duplicate(_))));
+    assert_eq!((seeded.check_old_duplicate(&retry().header()), seeded.first_unstable_offset()), (Ok(()), None));
+}
+
+#[test]
 fn producers_with_an_open_transaction_do_not_expire() {
     let mut producers = after([batch(0, 0, 1, 0).transactional()]);
     assert_eq!([0, i64::MAX].map(|at| producers.expire(at, DAY_MS)), [0, 0]);

@@ -161,11 +161,15 @@ fn the_high_watermark_of_a_follower_follows_its_leader_up_to_its_own_records_on_
 
 #[sim::test]
 fn a_log_can_start_again_within_a_batch_of_its_leader() {
-    for closes in [false, true] {
+    for (closes, has_seed) in [(false, false), (true, false), (false, true), (true, true)] {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = follower(&dir, 5);
         (0..20).for_each(|number| drop(log.append_fetched(fetched(number, number as i64 * 2, 1), 5).unwrap()));
+        if has_seed {
+            let entry = storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() };
+            log.store_seed(1_001, vec![entry]).unwrap();
+        }
         log.restart_at(1_001, 5).unwrap();
         if closes {
             dir.close().unwrap()
@@ -184,6 +188,7 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
         let (dir, _) = open(&disk, 3).unwrap();
         let log = follower(&dir, 5);
         assert_eq!((log.log_start_offset(), stored(&log)), (1_001, batches.to_vec()), "closed: {closes}");
+        assert_eq!(log.has_producer(77), has_seed, "closed: {closes}");
     }
 }
 

@@ -277,11 +277,14 @@ fn no_retry_of_a_backfill_is_appended_after_retention_and_a_power_failure() {
     assert_eq!(bounds(&log), (5, 5));
     machine.disk.lose_power(&SeededRandom::new(1));
     let (_dir, log) = machine.start(by_age(HOUR_MS));
-    assert!(log.append(produce(5), info()).unwrap().duplicate);
-    for retry in [0, 3].map(produce) {
-        assert!(log.find_late_retry(&header(&retry), info().leader_epoch).unwrap().is_none());
-        assert_eq!(log.append(retry, info()).unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
-    }
+    let (other, _) = open(&SimDisk::new(), 2).unwrap();
+    let copy = other.create_future_log(log.id(), by_age(HOUR_MS), 5).unwrap();
+    log.copy_to(&copy).unwrap();
+    assert_eq!(copy.seed_at(5), log.seed_at(5));
+    let offsets = [1, 2, 3, 4, 5].map(|sequence| log.append(produce(sequence), info()).unwrap().base_offset);
+    assert_eq!(offsets, [0, 1, 2, 3, 4]);
+    assert!(log.find_late_retry(&header(&produce(0)), info().leader_epoch).unwrap().is_none());
+    assert_eq!(log.append(produce(0), info()).unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
 }
 
 #[sim::test]

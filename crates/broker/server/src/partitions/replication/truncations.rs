@@ -75,7 +75,13 @@ async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>
 
 /// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
 async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
-    truncations.iter().for_each(|(replica, truncation)| report(&replica.log(), truncation));
+    for (replica, truncation) in &truncations {
+        report(&replica.log(), truncation);
+        // A witness skips the history, which would outdate the seed.
+        if truncation.cut != Cut::End && truncation.offset > 0 && !node.is_witness() {
+            copy_seed(&node, leader, replica, *truncation).await;
+        }
+    }
     let mut has_warned = false;
     while !truncations.is_empty() {
         let is_saved =
@@ -87,6 +93,23 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
         (truncations, has_warned) = (unsaved, true);
         truncate(&node, leader, saved).await;
         tokio::time::sleep(RETRY * u32::from(!truncations.is_empty())).await;
+    }
+}
+
+/// Copies the producers of the records that the leader has deleted. As a leader, this replica would otherwise append their retries.
+async fn copy_seed(node: &Node, leader: i32, replica: &LocalReplica, truncation: Truncation) {
+    let seed = loop {
+        match offers::seed(node, leader, replica.id, truncation.offset).await {
+            _ if !replica.is_in_epoch(truncation.leader_epoch) => return,
+            Ok(seed) if seed.is_empty() => return,
+            Ok(seed) => break seed,
+            Err(_) => tokio::time::sleep(RETRY).await,
+        }
+    };
+    let log = replica.log();
+    // A full disk must not prevent the truncation, which frees space.
+    if let Ok(Err(error)) = quorum::spawn_blocking(move || log.store_seed(truncation.offset, seed)).await {
+        tracing::warn!(%error, "cannot store the producers of deleted records, so a retried batch can appear twice");
     }
 }
 

@@ -4,17 +4,19 @@
 //! batches or its offset (i64). A negative offset in the request stands for [`Wanted::FirstHole`].
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use protocol::records::Batches;
-use protocol::{DecodeError, ErrorCode, Reader, Writer};
-use storage::Offer;
+use protocol::{DecodeError, ErrorCode, Reader};
+use storage::files::producer_snapshot;
+use storage::{Offer, ProducerEntry};
 
-use crate::node::Node;
 use crate::node::inspect::Kind;
-use crate::partitions::ServedPartitions;
+use crate::node::{Node, long_work};
 use crate::partitions::replication::PartitionId;
+use crate::partitions::{Partition, ServedPartitions};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BATCHES: u8 = 0;
@@ -30,21 +32,37 @@ pub(crate) enum Wanted {
     FirstHole,
 }
 
+fn request((topic_id, partition): PartitionId, offset: i64) -> Bytes {
+    [&topic_id.0[..], &partition.to_be_bytes(), &offset.to_be_bytes()].concat().into()
+}
+
+fn requested(served: &ServedPartitions, request: Bytes) -> Result<(Arc<Partition>, i64), ErrorCode> {
+    let read = |mut request: Reader| Ok::<_, DecodeError>((request.uuid()?, request.i32()?, request.i64()?));
+    let valid = read(Reader::new(request)).ok().filter(|(_, _, offset)| *offset < i64::MAX);
+    let (topic_id, number, offset) = valid.ok_or(ErrorCode::InvalidRequest)?;
+    Ok((served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?, offset))
+}
+
+/// Returns [`storage::Log::seed_at`] of another replica. Apache Kafka has none.
+pub(crate) async fn seed(node: &Node, broker: i32, id: PartitionId, at: i64) -> Result<Vec<ProducerEntry>, ErrorCode> {
+    match node.inspect(broker, Kind::Seed, request(id, at), TIMEOUT).await {
+        Err(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
+        response => producer_snapshot::decode(&response?).or(Err(ErrorCode::CorruptMessage)),
+    }
+}
+
+pub(crate) fn answer_seed(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
+    let (partition, offset) = requested(served, request)?;
+    Ok(long_work::run_blocking(|| producer_snapshot::encode(partition.log.seed_at(offset), None)).into())
+}
+
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
-pub(crate) async fn ask(
-    node: &Node,
-    broker: i32,
-    (topic_id, partition): PartitionId,
-    wanted: Wanted,
-) -> Result<Offer, ErrorCode> {
-    let mut request = Writer::new();
-    request.uuid(topic_id);
-    request.i32(partition);
-    request.i64(match wanted {
+pub(crate) async fn ask(node: &Node, broker: i32, id: PartitionId, wanted: Wanted) -> Result<Offer, ErrorCode> {
+    let offset = match wanted {
         Wanted::Offset(offset) => offset,
         Wanted::FirstHole => -1,
-    });
-    let mut response = node.inspect(broker, Kind::Offer, request.into_bytes(), TIMEOUT).await?;
+    };
+    let mut response = node.inspect(broker, Kind::Offer, request(id, offset), TIMEOUT).await?;
     let offer = match response.try_get_u8() {
         Ok(BATCHES) => Some(Offer::Batches(response)),
         Ok(LACKS) => response.try_get_i64().ok().map(Offer::LacksBelow),
@@ -77,10 +95,7 @@ pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: R
 
 /// Answers the request of another broker. A witness refuses [`Wanted::FirstHole`], so that it never passes for a whole log.
 pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
-    let read = |mut request: Reader| Ok::<_, DecodeError>((request.uuid()?, request.i32()?, request.i64()?));
-    let valid = read(Reader::new(request)).ok().filter(|(_, _, offset)| *offset < i64::MAX);
-    let (topic_id, number, offset) = valid.ok_or(ErrorCode::InvalidRequest)?;
-    let partition = served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let (partition, offset) = requested(served, request)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
     if node.is_witness() {
         if offset < 0 {

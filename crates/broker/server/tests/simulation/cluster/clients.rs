@@ -466,25 +466,12 @@ pub async fn log_start(
 }
 
 /// Returns the offset of the batch.
-async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes) -> Option<i64> {
+pub async fn send(connections: &mut Connections<'_>, partition: i32, batch: Bytes) -> Option<i64> {
     let produced = send_request(connections, partition, produce(TOPIC, partition, batch), 12).await?;
     succeeded("Produce", produced.error_code).map(|()| produced.base_offset)
 }
 
 pub async fn send_request(
-    connections: &mut Connections<'_>,
-    partition: i32,
-    request: ProduceRequest,
-    version: i16,
-) -> Option<PartitionProduceResponse> {
-    let produced = send_unchecked(connections, partition, request, version).await?;
-    let is_in_order = produced.error_code != ErrorCode::OutOfOrderSequenceNumber.code();
-    assert!(is_in_order, "the broker lost the record before a producer's next sequence number: partition={partition}");
-    Some(produced)
-}
-
-/// Like [`send_request`], but returns OUT_OF_ORDER_SEQUENCE_NUMBER of the newest leader.
-pub async fn send_unchecked(
     connections: &mut Connections<'_>,
     partition: i32,
     request: ProduceRequest,
@@ -500,6 +487,7 @@ pub async fn send_unchecked(
     if !is_in_order && leader.epoch < history.newest_leader(TOPIC, partition).0 {
         return None;
     }
+    assert!(is_in_order, "the broker lost the record before a producer's next sequence number: partition={partition}");
     Some(produced)
 }
 

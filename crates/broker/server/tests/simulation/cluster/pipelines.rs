@@ -4,10 +4,9 @@ use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::messages::ProduceRequest;
 
-use super::clients::{Clients, new_producer_id, send_unchecked};
+use super::clients::{Clients, new_producer_id, send};
 use super::connections::{Connections, succeeded};
 use super::events::Event;
-use super::features::Feature;
 use crate::clients::TOPIC;
 use crate::support::produce;
 
@@ -42,31 +41,11 @@ impl Clients {
         assert!(offsets.iter().flatten().is_sorted(), "partition={partition} has reordered batches: {offsets:?}");
         let delivered = offsets.iter().take_while(|offset| offset.is_some()).count();
         self.events.add_if(batches.len() - delivered == IN_FLIGHT_MAX, Event::FiveRetries);
-        let removes_batches =
-            [Feature::Retention, Feature::Compaction, Feature::Tiering].iter().any(|it| self.has(*it));
         for batch in &batches[delivered..] {
-            // A snapshot has only the last batch, whose answer still reveals a gap.
-            let may_be_gone = removes_batches && Some(batch) != batches.last();
             second.forget_leaders();
-            first.retry(async |connections| self.repeat(connections, partition, batch, may_be_gone).await).await;
+            let offset = first.retry(async |connections| send(connections, partition, batch.clone()).await).await;
+            self.add_acknowledged(partition, offset, batch);
         }
-    }
-
-    async fn repeat(
-        &self,
-        connections: &mut Connections<'_>,
-        partition: i32,
-        batch: &Bytes,
-        may_be_gone: bool,
-    ) -> Option<()> {
-        let produced = send_unchecked(connections, partition, produce(TOPIC, partition, batch.clone()), 12).await?;
-        if produced.error_code == ErrorCode::OutOfOrderSequenceNumber.code() {
-            assert!(may_be_gone, "the retry of a batch is out of order: partition={partition}");
-            return Some(());
-        }
-        succeeded("Produce", produced.error_code)?;
-        self.add_acknowledged(partition, produced.base_offset, batch);
-        Some(())
     }
 }
 
