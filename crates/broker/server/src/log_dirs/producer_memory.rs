@@ -49,6 +49,10 @@ impl ProducerMemory {
         ProducerMemory { table, leases: Mutex::default() }
     }
 
+    pub(super) fn is_half_full(&self) -> bool {
+        self.table.limit().bytes_max / 2 <= self.table.ledger.lock().bytes()
+    }
+
     /// Fails with [`NO_ROOM`] if the producer is new in the log, and its holder has no room.
     pub(crate) fn admit(&self, node: &Node, log: &Log, producer_id: i64, holder: &Holder) -> Result<(), ErrorCode> {
         if log.has_producer(producer_id) { Ok(()) } else { self.lease(node, log, producer_id, holder, APPEND_WAIT_MS) }

@@ -289,7 +289,21 @@ impl Log {
     /// Removes producers that have not written for `expiration_ms` and have no open transaction (KIP-98). Returns their number.
     /// The time counts from the first call after the producer's last batch.
     pub fn expire_producers(&self, uptime_ms: i64, expiration_ms: i64) -> usize {
-        self.writer.lock().producers.expire(uptime_ms, expiration_ms)
+        self.note_expired(|producers| producers.expire(uptime_ms, expiration_ms))
+    }
+
+    /// Like [`expire_producers`](Log::expire_producers), but keeps the producers whose last timestamp is above `timestamp_max`.
+    pub fn expire_old_producers(&self, uptime_ms: i64, idle_ms: i64, timestamp_max: i64) -> usize {
+        self.note_expired(|producers| producers.expire_old(uptime_ms, idle_ms, timestamp_max))
+    }
+
+    /// Lets the shutdown replace the snapshot of an idle log too. Otherwise each start would load the expired producers again.
+    fn note_expired(&self, expire: impl FnOnce(&mut Producers) -> usize) -> usize {
+        let count = expire(&mut self.writer.lock().producers);
+        if count > 0 {
+            self.destage.lock().finished = false;
+        }
+        count
     }
 
     /// Returns the size of all batches, on disk or in memory.

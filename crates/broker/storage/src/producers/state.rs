@@ -72,7 +72,7 @@ pub(super) struct ProducerState {
     /// Number of used elements in `batches`, from the oldest on.
     batches_len: u8,
     coordinator_epoch: i32,
-    /// Comes from the client, so it is only reported.
+    /// Comes from the client, so it alone lets no producer expire.
     last_timestamp: i64,
     idleness: Idleness,
     /// -1 if there is no open transaction.
@@ -163,8 +163,9 @@ impl ProducerState {
         (self.transaction_first_offset >= 0).then_some(self.transaction_first_offset)
     }
 
-    pub(super) fn expires(&mut self, uptime_ms: i64, expiration_ms: i64) -> bool {
-        self.transaction().is_none() && self.idleness.measure_ms(uptime_ms) >= expiration_ms
+    pub(super) fn expires(&mut self, uptime_ms: i64, expiration_ms: i64, timestamp_max: i64) -> bool {
+        let is_idle = self.transaction().is_none() && self.idleness.measure_ms(uptime_ms) >= expiration_ms;
+        is_idle && self.last_timestamp <= timestamp_max
     }
 
     /// A new epoch starts at 0, which follows both -1 and the largest number.

@@ -490,3 +490,24 @@ fn first_roll(disk: &SimDisk, log: &Log) -> i64 {
     let bases = entries.iter().filter_map(|entry| storage::files::names::offset_in(&entry.name, ".log"));
     bases.filter(|base| *base > 0).min().expect("the segment was rolled")
 }
+
+#[sim::test]
+fn only_an_old_and_silent_producer_expires_early_and_no_start_loads_it_again() {
+    let mut machine = Machine::new();
+    let produce = |producer_id, sequence, age_ms: i64| {
+        let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, sequence);
+        builder.append(NOW_MS - age_ms, None, None, &[]).build()
+    };
+    let (dir, log) = machine.start(by_age(100 * HOUR_MS));
+    append(&log, produce(1, 0, 48 * HOUR_MS));
+    append(&log, produce(2, 0, HOUR_MS));
+    dir.close().unwrap();
+    drop((dir, log));
+    let (dir, log) = machine.start(by_age(100 * HOUR_MS));
+    let expire = |uptime_ms| log.expire_old_producers(uptime_ms, HOUR_MS, NOW_MS - 24 * HOUR_MS);
+    assert_eq!([0, HOUR_MS - 1, HOUR_MS].map(expire), [0, 0, 1]);
+    dir.close().unwrap();
+    drop((dir, log));
+    let (_dir, log) = machine.start(by_age(100 * HOUR_MS));
+    assert_eq!([1, 2].map(|id| log.has_producer(id)), [false, true]);
+}
