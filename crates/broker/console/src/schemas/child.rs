@@ -25,7 +25,7 @@ use sql::confinement::{isolate_thread, limit_process};
 /// If this is its `argv[0]`, the program must call [`run_schema_child`].
 pub const SCHEMA_CHILD: &str = "yeoul-schemas";
 /// It includes the stack.
-pub(super) const MEMORY_BYTES_MAX: u64 = 512 << 20;
+const MEMORY_BYTES_MAX: u64 = 512 << 20;
 /// The stack, and twice the need of a Protobuf schema with 20,000 fields.
 const MEMORY_BYTES_MIN: u64 = 96 << 20;
 const STACK_BYTES: usize = 32 << 20;
@@ -73,9 +73,20 @@ pub(crate) enum Output {
     Example,
 }
 
-/// Returns the memory limit in bytes for a shared parser or a decoder. Nine of them can run at once.
+/// Returns the memory limit in bytes for a shared parser or a decoder.
 pub(super) fn memory_share(broker_bytes: u64) -> u64 {
     (broker_bytes / 32).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
+}
+
+/// Returns the memory limit in bytes for the child that decides whether a schema is too large.
+pub(super) fn large_share(broker_bytes: u64) -> u64 {
+    (broker_bytes / 8).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
+}
+
+/// Returns how many decoders fit into half of the memory, beside the large child and two shared parsers.
+pub(super) fn decoders_max(broker_bytes: u64) -> usize {
+    let small_children = (broker_bytes / 2).saturating_sub(large_share(broker_bytes)) / memory_share(broker_bytes);
+    small_children.saturating_sub(2).max(1) as usize
 }
 
 /// The broker's end of a child. Its functions block. Dropping it kills the process.
@@ -272,6 +283,14 @@ mod tests {
     #[test]
     fn the_children_of_a_small_broker_get_less_memory() {
         assert_eq!([1, 4, 64].map(|gibibytes: u64| memory_share(gibibytes << 30) >> 20), [96, 128, 512]);
+    }
+
+    #[test]
+    fn all_children_fit_into_half_of_a_broker_with_at_least_one_gibibyte() {
+        for bytes in (1024..70_000_u64).map(|mebibytes| mebibytes << 20) {
+            let children = (2 + decoders_max(bytes) as u64) * memory_share(bytes) + large_share(bytes);
+            assert!(children <= bytes / 2, "{children} of {bytes}");
+        }
     }
 
     #[test]

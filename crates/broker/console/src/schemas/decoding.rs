@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use columns::{Payload, Typed};
@@ -13,9 +13,10 @@ use protocol::records::RecordRef;
 use registry::Source;
 use registry::wire::SchemaId;
 use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::access::Registry;
-use super::child::{Child, Output, Question, Shapes, memory_share};
+use super::child::{Child, Output, Question, Shapes, decoders_max, memory_share};
 use super::parsers::not_started;
 use crate::context::Context;
 
@@ -27,6 +28,7 @@ const QUESTION_DURATION_MAX: Duration = Duration::from_secs(5);
 const CPU_SECONDS_MAX: u64 = 60;
 /// A new child replaces a child with this many schemas.
 const SCHEMAS_MAX: usize = 1000;
+static DECODERS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(decoders_max(host::memory_bytes())));
 
 /// A key or a value that names a schema.
 pub(crate) struct Field {
@@ -179,6 +181,7 @@ impl Decoding {
 struct Worker {
     output: Output,
     child: Option<Arc<Child>>,
+    permit: Option<SemaphorePermit<'static>>,
     loaded: BTreeSet<SchemaId>,
     invalid: BTreeMap<SchemaId, String>,
     /// The outcomes of the last batch, by the index of their frame.
@@ -198,6 +201,10 @@ impl Worker {
     ) -> Result<Result<Value, String>, String> {
         if let Some(outcome) = self.ready.remove(&index).or_else(|| self.invalid.get(&id).cloned().map(Err)) {
             return Ok(outcome);
+        }
+        if self.permit.is_none() {
+            let waited = Handle::current().block_on(tokio::time::timeout(QUESTION_DURATION_MAX, DECODERS.acquire()));
+            self.permit = waited.or(Err("other requests use the broker's memory for decoding. Try again"))?.ok();
         }
         let crashed = || format!("schema {id} needs too much time or memory. Use `yeoul consume`");
         let child = self.take_child().map_err(|error| not_started(&error))?;

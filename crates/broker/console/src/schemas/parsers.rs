@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::child::{Child, MEMORY_BYTES_MAX, Question, memory_share};
+use super::child::{Child, Question, large_share, memory_share};
 use super::{PATIENCE, in_turn};
 
 static SHARED_CHILDREN: Semaphore = Semaphore::const_new(2);
@@ -70,15 +70,15 @@ async fn end_when_idle(idle: Arc<Mutex<Idle>>) {
 }
 
 fn ask_own<T: DeserializeOwned>(question: &Question) -> Result<T, ParserError> {
-    let child = Child::start(MEMORY_BYTES_MAX, CPU_SECONDS_MAX)
-        .map_err(|error| ParserError::Unavailable(not_started(&error)))?;
+    let bytes = large_share(host::memory_bytes());
+    let child = Child::start(bytes, CPU_SECONDS_MAX).map_err(|error| ParserError::Unavailable(not_started(&error)))?;
     match child.ask(question, &[], PATIENCE) {
         Ok((answer, _)) => answer.map_err(ParserError::Invalid),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(busy()),
         Err(_) => Err(ParserError::Invalid(format!(
             "the parser crashed on this schema, or exceeded {CPU_SECONDS_MAX} s of CPU time or {} MiB of memory. \
              Make the schema smaller, or nest it less deeply",
-            MEMORY_BYTES_MAX >> 20
+            bytes >> 20
         ))),
     }
 }
