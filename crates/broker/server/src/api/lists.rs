@@ -1,6 +1,7 @@
 //! The memory that requests need for their lists. An entry can have two bytes, while its result needs hundreds or thousands.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat_n;
 
 use config::keys::broker::OFFSET_METADATA_MAX_BYTES;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -92,7 +93,9 @@ fn described(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> Optio
         }
         ApiKey::OFFSET_FETCH => {
             let groups = coordinator::offset_fetch_groups(version, peek(body, version)?);
-            return Some(groups.into_iter().flat_map(|group| described_offsets(broker, group)).collect());
+            // A request that repeats partitions counts like one that repeats their group.
+            let copies = groups.iter().flat_map(|it| repeat_n(it, repeated_offsets(it).clamp(1, REPETITIONS_MAX)));
+            return Some(copies.map(|group| (offset_bytes(broker, group), group.group_id.clone())).collect());
         }
         ApiKey::DESCRIBE_TRANSACTIONS => {
             let ids = BTreeSet::from_iter(peek::<m::DescribeTransactionsRequest>(body, version)?.transactional_ids);
@@ -104,14 +107,11 @@ fn described(broker: &Broker, key: ApiKey, body: &Reader, version: i16) -> Optio
 }
 
 /// A member asks only for its own partitions, and must not wait for the memory of its whole group.
-/// A request that repeats partitions counts like one that repeats their group.
-fn described_offsets(broker: &Broker, group: OffsetFetchRequestGroup) -> Vec<(usize, String)> {
+fn offset_bytes(broker: &Broker, group: &OffsetFetchRequestGroup) -> usize {
     let group_bytes = broker.coordinators.groups.key_bytes(&group.group_id);
-    let Some(topics) = &group.topics else { return vec![(group_bytes, group.group_id)] };
+    let Some(topics) = &group.topics else { return group_bytes };
     let partitions: usize = topics.iter().map(|topic| topic.partition_indexes.len()).sum();
-    let metadata_bytes = partitions * broker.node.config().values().size(OFFSET_METADATA_MAX_BYTES);
-    let copies = repeated_offsets(&group).min(REPETITIONS_MAX);
-    vec![(metadata_bytes.min(group_bytes), group.group_id); copies]
+    group_bytes.min(partitions * broker.node.config().values().size(OFFSET_METADATA_MAX_BYTES))
 }
 
 fn repeated_offsets(group: &OffsetFetchRequestGroup) -> usize {

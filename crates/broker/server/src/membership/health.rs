@@ -138,7 +138,7 @@ async fn catch_up_after_absences(node: &Node) {
             continue;
         }
         let asked_ms = node.host.clock.uptime_ms();
-        if let Ok(Ok(())) = timeout(CATCH_UP_TIMEOUT, node.catch_up()).await {
+        if node.catches_up(CATCH_UP_TIMEOUT).await {
             node.health.caught_up.set(asked_ms);
         }
     }

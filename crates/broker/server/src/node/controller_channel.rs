@@ -159,6 +159,11 @@ impl Node {
         }
     }
 
+    /// Returns whether [`catch_up`](Node::catch_up) succeeds in time.
+    pub(crate) async fn catches_up(&self, time_limit: Duration) -> bool {
+        matches!(timeout(time_limit, Box::pin(self.catch_up())).await, Ok(Ok(())))
+    }
+
     /// The only voter needs no connection to itself, and its address in the settings can be wrong.
     async fn committed_offset(&self) -> Result<i64, ChangeError> {
         if self.quorum.is_only_voter() && self.is_active_controller() {
@@ -174,7 +179,7 @@ impl Node {
     pub(crate) async fn applied<R: Struct>(&self, response: R) -> R {
         if may_be_unapplied(&response) {
             // The change is committed, so the response is correct also if this wait fails.
-            let _ = timeout(APPLY_WAIT_MAX, self.catch_up()).await;
+            self.catches_up(APPLY_WAIT_MAX).await;
         }
         response
     }

@@ -65,7 +65,7 @@ async fn run_rounds(broker: Arc<Broker>) {
         rounds.wanted.notified().await;
         let round = rounds.begun.fetch_add(1, Ordering::SeqCst) + 1;
         // Old metadata could name a deposed leader, or lack the topic. Without the controller, the read still adds known ids.
-        let has_metadata = matches!(timeout(CATCH_UP_TIMEOUT, broker.node.catch_up()).await, Ok(Ok(())));
+        let has_metadata = broker.node.catches_up(CATCH_UP_TIMEOUT).await;
         let has_metadata = has_metadata && !health::refuses_reads(&broker.node);
         let confirm = |()| has_metadata.then_some(()).ok_or_else(|| Unavailable::now("no controller answers"));
         let result = update(&broker, &mut replay).await.and_then(confirm);

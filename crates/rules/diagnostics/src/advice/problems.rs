@@ -45,21 +45,8 @@ impl Sample {
             Problem::DiskFailed { broker, path, error, since_ms, partitions } => {
                 disk_failed(*broker, path, error, self.time(*since_ms), *partitions)
             }
-            Problem::DiskFull { broker, path, partitions } => {
-                Advice::new(say!("Disk {path} of broker {id} is full", path = name(path), id = number(*broker)))
-                    .because(say_n!(
-                        *partitions,
-                        "Producers to {n} partition fail. Delete messages or add space.",
-                        "Producers to {n} partitions fail. Delete messages or add space."
-                    ))
-            }
-            Problem::DiskNearlyFull { broker, path, free_bytes } => {
-                Advice::new(say!("Disk {path} of broker {id} is nearly full", path = name(path), id = number(*broker)))
-                    .because(say!(
-                        "It has only {size} free. Delete messages or add space.",
-                        size = Value::Bytes(*free_bytes)
-                    ))
-            }
+            Problem::DiskFull { broker, path, partitions } => disk_full(*broker, path, *partitions),
+            Problem::DiskNearlyFull { broker, path, free_bytes } => disk_nearly_full(*broker, path, *free_bytes),
             Problem::DiskFills { broker, path, in_ms, growth_bytes_per_day, growing_topic, spare_disk } => {
                 let growth = growth(*growth_bytes_per_day, growing_topic.as_ref());
                 disk_fills(*broker, path, *in_ms, growth, spare_disk.as_ref())
@@ -75,13 +62,7 @@ impl Sample {
                 lost_messages(group, topic, *messages, self.time(*since_ms)).then(prevent_loss(*is_abandoned))
             }
             Problem::SingleCopy { topics, topic } => self.single_copy(*topics, topic, connection),
-            Problem::SharedGroup { group, first, second } => {
-                Advice::new(say!("Two applications share group {group}", group = name(group))).because(say!(
-                    "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
-                    first = name(first),
-                    second = name(second)
-                ))
-            }
+            Problem::SharedGroup { group, first, second } => shared_group(group, first, second),
         }
     }
 
@@ -196,6 +177,19 @@ fn disk_failed(id: i32, path: &str, error: &str, since: Option<Value>, partition
         .then(say!("Replace the disk, then restart broker {id}.", id = number(id)))
 }
 
+fn disk_full(id: i32, path: &str, partitions: usize) -> Advice {
+    Advice::new(say!("Disk {path} of broker {id} is full", path = name(path), id = number(id))).because(say_n!(
+        partitions,
+        "Producers to {n} partition fail. Delete messages or add space.",
+        "Producers to {n} partitions fail. Delete messages or add space."
+    ))
+}
+
+fn disk_nearly_full(id: i32, path: &str, free_bytes: u64) -> Advice {
+    Advice::new(say!("Disk {path} of broker {id} is nearly full", path = name(path), id = number(id)))
+        .because(say!("It has only {size} free. Delete messages or add space.", size = Value::Bytes(free_bytes)))
+}
+
 fn disk_fills(id: i32, path: &str, in_ms: i64, growth: Sentence, spare: Option<&(String, u64)>) -> Advice {
     let (path, time) = (name(path), Value::Duration(in_ms));
     let spare =
@@ -252,6 +246,14 @@ fn lost_messages(group: &str, topic: &str, messages: u64, since: Option<Value>) 
         Some(time) => say!("Topic {topic} deleted them between {time} and now.", topic = name(topic), time = time),
         None => say!("Topic {topic} deleted them before the group read them.", topic = name(topic)),
     })
+}
+
+fn shared_group(group: &str, first: &str, second: &str) -> Advice {
+    Advice::new(say!("Two applications share group {group}", group = name(group))).because(say!(
+        "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
+        first = name(first),
+        second = name(second)
+    ))
 }
 
 fn behind(lag: Lag) -> Option<Sentence> {

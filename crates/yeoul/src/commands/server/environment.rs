@@ -18,17 +18,6 @@ const FILE_VARIABLES: [(&str, &str); 5] = [
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
-/// Bitnami's own variables for TLS and logins, without `KAFKA_`, and the settings that replace them.
-const BITNAMI_SECURITY: [(&[&str], &str); 7] = [
-    (&["TLS_CLIENT_AUTH"], "KAFKA_SSL_CLIENT_AUTH"),
-    (&["TLS_TYPE"], "KAFKA_SSL_KEYSTORE_TYPE"),
-    (&["TLS_TRUSTSTORE"], "KAFKA_SSL_TRUSTSTORE_LOCATION"),
-    (&["CERTIFICATE_PASSWORD"], "KAFKA_SSL_KEYSTORE_PASSWORD"),
-    (&["CLIENT_USERS", "CLIENT_PASSWORDS", "CLIENT_USER", "CLIENT_PASSWORD"], JAAS_VARIABLE),
-    (&["INTER_BROKER_USER", "INTER_BROKER_PASSWORD", "BROKER_USER", "BROKER_PASSWORD"], JAAS_VARIABLE),
-    (&["CONTROLLER_USER", "CONTROLLER_PASSWORD"], JAAS_VARIABLE),
-];
-const JAAS_VARIABLE: &str = "KAFKA_LISTENER_NAME_<LISTENER>_<MECHANISM>_SASL_JAAS_CONFIG";
 
 /// Returns the setting of a variable. `__` stands for `_`, and `___` for `-`. Some images write `KAFKA_CFG_` instead of `KAFKA_`.
 fn setting_of(variable: &str) -> Option<String> {
@@ -77,7 +66,16 @@ fn replacement_of(variable: &str) -> Option<String> {
     if let Some(listener) = name.strip_prefix("TLS_").and_then(|rest| rest.strip_suffix("_CLIENT_AUTH")) {
         return Some(format!("KAFKA_LISTENER_NAME_{}_SSL_CLIENT_AUTH", listener.replace('_', "__")));
     }
-    BITNAMI_SECURITY.iter().find(|(names, _)| names.contains(&name)).map(|(_, setting)| (*setting).to_owned())
+    let setting = match name.rsplit_once('_')? {
+        ("TLS_CLIENT", "AUTH") => "KAFKA_SSL_CLIENT_AUTH",
+        ("TLS", "TYPE") => "KAFKA_SSL_KEYSTORE_TYPE",
+        ("TLS", "TRUSTSTORE") => "KAFKA_SSL_TRUSTSTORE_LOCATION",
+        ("CERTIFICATE", "PASSWORD") => "KAFKA_SSL_KEYSTORE_PASSWORD",
+        ("CLIENT" | "INTER_BROKER" | "BROKER" | "CONTROLLER", "USER" | "PASSWORD")
+        | ("CLIENT", "USERS" | "PASSWORDS") => "KAFKA_LISTENER_NAME_<LISTENER>_<MECHANISM>_SASL_JAAS_CONFIG",
+        _ => return None,
+    };
+    Some(setting.to_owned())
 }
 
 /// Returns the variable and the value of each setting.

@@ -22,7 +22,7 @@ use storage::{AbortedTransaction, Log, LogSlice, ReadLimit, ReadRequest, SliceDa
 use tokio::time::sleep;
 
 use super::downloads::{Chunk, ChunkSource};
-use super::status::catches_up;
+use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
 use crate::node::Node;
 use crate::partitions::{Partition, PartitionRead};
@@ -188,7 +188,8 @@ impl TierReader<'_> {
                 Err(TierError::Stopping) => return Err(ErrorCode::NotLeaderOrFollower),
                 Err(error) => error,
             };
-            let is_confirmed = !error.is_mismatch() || (manifest() == before && catches_up(self.node).await);
+            let is_confirmed =
+                !error.is_mismatch() || (manifest() == before && self.node.catches_up(CATCH_UP_TIMEOUT).await);
             if error.is_mismatch() && manifest() != before {
                 continue;
             }

@@ -14,7 +14,7 @@ use storage::ProducerEntry;
 use storage::files::producer_snapshot;
 use tokio::sync::oneshot;
 
-use super::status::catches_up;
+use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
 use crate::node::Node;
 use crate::node::inbox::Inbox;
@@ -134,7 +134,9 @@ impl Loader {
         let Some(probed) = newest().filter(Tiered::has_records) else { return };
         let is_fault = match self.find_manifest(&probed).await {
             Ok(()) => probed == *tiered,
-            Err(store::StoreError::NotFound(_)) => catches_up(&self.node).await && newest() == Some(probed),
+            Err(store::StoreError::NotFound(_)) => {
+                self.node.catches_up(CATCH_UP_TIMEOUT).await && newest() == Some(probed)
+            }
             Err(_) => true,
         };
         if is_fault {

@@ -16,12 +16,8 @@ use crate::node::Node;
 const LOG_PAUSE_MS: i64 = 10_000;
 /// A lasting failure repeats within this time.
 const RECENT_MS: i64 = 120_000;
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Returns whether the broker has applied all earlier commits. Only then is a missing file a fault of the store.
-pub(super) async fn catches_up(node: &Node) -> bool {
-    matches!(tokio::time::timeout(CATCH_UP_TIMEOUT, Box::pin(node.catch_up())).await, Ok(Ok(())))
-}
+/// A missing file is a fault of the store only if the broker applies all earlier commits within this time.
+pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The uploads of a partition that this broker leads.
 pub(crate) struct TierStatus {
