@@ -77,6 +77,9 @@ pub enum VerifyError {
          in docs/migration.md", .0.display()
     )]
     NotMigrated(PathBuf),
+    /// A `meta.properties` is malformed.
+    #[error("{0}. Restore this file, or write it again: see \"A lost meta.properties\" in docs/durability.md")]
+    Damaged(FileError),
     /// A file cannot be read or written.
     #[error(transparent)]
     File(#[from] FileError),
@@ -106,7 +109,7 @@ pub struct LoadedDirectories {
 /// node and the same cluster, and that the metadata log is in its configured directory. Assigns an id to directories of old versions.
 ///
 /// # Errors
-/// [`VerifyError::File`] if a `meta.properties` is malformed, a new id cannot be stored, or the directory of the metadata log is
+/// [`VerifyError::File`] if a new id cannot be stored, or the directory of the metadata log is
 /// unreadable. Other unreadable directories are no error. Each other variant names a failed check, and no file has changed then.
 pub fn load_directories(
     host: &Host,
@@ -149,13 +152,14 @@ type Known = Vec<(PathBuf, Option<MetaProperties>)>;
 
 type Unreadable = Vec<(PathBuf, FileError)>;
 
-fn load_all(disk: &dyn Disk, dirs: &[PathBuf], needed: &Path) -> Result<(Known, Unreadable), FileError> {
+fn load_all(disk: &dyn Disk, dirs: &[PathBuf], needed: &Path) -> Result<(Known, Unreadable), VerifyError> {
     let (mut known, mut unreadable) = (Known::new(), Unreadable::new());
     for dir in dirs {
         match meta_properties::load(disk, &dir.join(meta_properties::NAME)) {
             Ok(properties) => known.push((dir.clone(), properties)),
             Err(error @ FileError::Io { .. }) if dir != needed => unreadable.push((dir.clone(), error)),
-            Err(error) => return Err(error),
+            Err(error @ FileError::Malformed { .. }) => return Err(VerifyError::Damaged(error)),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok((known, unreadable))

@@ -593,7 +593,7 @@ pub fn format_standalone(host: &Host, config: &BrokerConfig, cluster_id: Option<
     let node = &config.node;
     let is_formatted = || match quorum::load_directories(host, &node.log_dirs, &node.metadata_log_dir, node.id) {
         Ok(_) => Ok(true),
-        Err(VerifyError::NotFormatted(_) | VerifyError::File(_)) => Ok(false),
+        Err(VerifyError::NotFormatted(_) | VerifyError::Damaged(_) | VerifyError::File(_)) => Ok(false),
         Err(error) => Err(error.to_string()),
     };
     if is_formatted()? {
