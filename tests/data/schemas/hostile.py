@@ -82,7 +82,7 @@ def others_pass(broker):
         broker.registry.register("innocent", record("Innocent"))
         check(not all(attack.done() for attack in attacks), "the schema waited for all attacks")
         for attack in attacks:
-            check("512 MiB" in attack.result(), attack.result())
+            check("MiB of memory" in attack.result(), attack.result())
 
 
 def values_spare_their_neighbours(broker):

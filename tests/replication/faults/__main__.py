@@ -134,6 +134,7 @@ def changing_leaders(suite, home):
     suite.step("leader-changes: librdkafka fails after an unclean election has lost its record", leader_changes.lose_record, tempfile.mkdtemp(dir=home))
     suite.step("leader-changes: no batch overtakes the first of a producer", new_producers.overtake, tempfile.mkdtemp(dir=home), SECONDS or 60)
     suite.step("leader-changes: three clients continue in a recreated topic", new_producers.recreate, tempfile.mkdtemp(dir=home))
+    suite.step("leader-changes: a new leader recognizes retries of removed batches", new_producers.retry_removed, tempfile.mkdtemp(dir=home))
 
 
 PARTS = {

@@ -9,10 +9,10 @@ from aiokafka import AIOKafkaProducer
 from confluent_kafka import Producer
 from kafka import KafkaProducer
 
-from tests.harness.checks import check
+from tests.harness.checks import check, same
 from tests.harness.clusters import COMBINED, Cluster
 from tests.harness.replica_logs import batches_in, directory_of, records_in
-from tests.replication.cluster.topics import Topic
+from tests.replication.cluster.topics import Topic, expect
 from tests.replication.faults.leader_changes import PARTITIONS, SETTINGS, TOPIC, change_leaders
 
 BATCHES = 5
@@ -72,3 +72,26 @@ def recreate(home):
     """The first batch in each new log has the sequence number 2."""
     with Cluster(home, [COMBINED], properties={"auto.create.topics.enable": "false", "min.insync.replicas": 1}) as cluster:
         asyncio.run(write_twice(cluster))
+
+
+def retry_removed(home):
+    """A broker is away while its leader deletes or compacts five batches. It then leads, also after a crash."""
+    with Cluster(home, properties={"log.cleaner.backoff.ms": 100, "auto.leader.rebalance.enable": "false"}) as cluster:
+        deleted = Topic(cluster, "deleted", [1, 2, 3])
+        compacted = Topic(cluster, "compacted", [1, 2, 3], {"cleanup.policy": "compact", "segment.ms": 1, "min.cleanable.dirty.ratio": 0})
+
+        def send(topic):
+            same([topic.write("old", key="k", producer=(7, 0, sequence))[0] for sequence in range(BATCHES)], list(range(BATCHES)))
+
+        cluster[1].stop()
+        send(deleted)
+        send(compacted)
+        expect(deleted.delete_records(BATCHES))
+        compacted.write("new", "newer", "newest", key="k")
+        cluster.until(lambda: compacted.records()[0].offset >= BATCHES, "the cleaner removes the records")
+        for _ in range(2):
+            for topic in (deleted, compacted):
+                topic.restore_preferred_leader()
+                send(topic)
+            cluster[1].kill()
+            deleted.leader()

@@ -34,6 +34,7 @@ LONG_LAYOUTS = {
     "erasure in a wrong store": Layout([backups.wrong_store], SINGLE),
     "owners, unmounted": Layout([owners.unmounted], SINGLE),
     "owners, copied node": Layout([owners.copied], SINGLE, properties=owners.PROPERTIES),
+    "owners, displaced": Layout([owners.displaced], SINGLE, properties=owners.PROPERTIES),
     "owners, copied cluster": Layout([owners.copied], THREE, properties=owners.PROPERTIES),
     "default timing": Layout([total_loss.default_timing], THREE, properties=total_loss.AUTHORIZER),
     "outages": Layout(stores.LONG_SCENARIOS, SINGLE, SeaweedFs),

@@ -10,7 +10,7 @@ from tests.harness.erasures import erase_offsets
 from tests.replication.cluster.voters import wait_for_line
 from tests.storage.tiering.backups import add_secret, holders, tier_of, wait_until_erased
 from tests.storage.tiering.operation import disables_feature
-from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, History, TieredCluster
+from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, SMALL_SEGMENTS, TIERED, History, TieredCluster
 
 # A busy machine must not silence the owner.
 PROPERTIES = SHORT_INTERVALS | {"yeoul.tier.heartbeat.interval.ms": 3_000}
@@ -68,3 +68,21 @@ def copied(cluster):
         check(topic.objects(".log"), "the copy has deleted the objects")
         copy.yeoul("storage", "claim", "--execute")
         copy.until(lambda: not topic.objects(), "the new owner deletes the objects")
+
+
+def displaced(cluster):
+    """an original that was down while its copy uploaded keeps its own records, and serves them at once"""
+    topic = History(cluster, "diverged", configs={"local.retention.ms": -2, "segment.index.bytes": 1 << 20}).add(10)
+    cluster.stop()
+    copy = TieredCluster(f"{cluster.home}/diverged", [node.roles for node in cluster.nodes], cluster.store, PROPERTIES)
+    shutil.copytree(cluster[1].data, copy[1].data)
+    cluster.start()
+    own = dict(topic.add(10).expected)
+    cluster.stop()
+    with copy as topic.cluster:
+        topic.configure(TIERED | SMALL_SEGMENTS)
+        topic.add().wait_until_only_in_tier()
+        topic.cluster, topic.expected = cluster.start(), own
+        topic.add(10).check_records()
+        wait_for_line(cluster[1], "another copy of this cluster owns the store")
+        topic.check_records()

@@ -179,6 +179,8 @@ fn a_start_rejects_directories_that_do_not_belong_together() {
     let copied = load_whole(&*host.disk, from).expect("a working disk").expect("a file");
     store_whole(&*host.disk, to, &copied).expect("free disk space");
     assert!(matches!(load(), Err(VerifyError::DuplicateDirectoryId { .. })));
+    store_whole(&*host.disk, to, &[0; 100]).expect("free disk space");
+    assert!(load().expect_err("the file is damaged").to_string().contains("A lost meta.properties"));
 }
 
 #[sim::test]

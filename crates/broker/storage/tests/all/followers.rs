@@ -423,14 +423,14 @@ fn a_restarted_leader_finds_committed_batches_that_its_snapshot_lacks() {
     let (dir, _) = open(&disk, 1).unwrap();
     let log = follower(&dir, 5);
     // The gaps spread the batches over several steps of the search.
-    let batches = [0, 1, 2, 3, 4, 5].map(|number| fetched(number, number as i64 * 47, 1));
+    let batches = Vec::from_iter((0..10).map(|number| fetched(number, number as i64 * 47, 1)));
     log.append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
     log.raise_high_watermark(log.log_end_offset());
     dir.close().unwrap();
     let (dir, _) = open(&disk, 2).unwrap();
     let log = follower(&dir, 5);
     log.lead_followers(6).unwrap();
-    let found = [7, 4, 0, 1, 2, 3].map(|number| late_retry(&log, number, 6));
+    let found = [11, 4, 0, 1, 2, 3].map(|number| late_retry(&log, number, 6));
     assert_eq!(found, [None, Some(188), Some(0), Some(47), Some(94), Some(141)]);
 }
 
