@@ -39,7 +39,8 @@ MEANT = [
             lambda kafka, yeoul: all("transaction" in (message or "") for message in (kafka, yeoul))),
     Allowed("Produce", "first attempts behind gaps", r".*partition_responses.*",
             "A batch behind a gap in its producer's sequence gets `NOT_LEADER_OR_FOLLOWER`, and only its repetition gets Kafka's answer. Also, "
-            "old timestamps do not let a producer expire. See [the reasons](../decisions/producers.md)"),
+            "old timestamps alone do not let a producer expire, and snapshots and compaction keep five of its batches. "
+            "See [the reasons](../decisions/producers.md)"),
     Allowed("Produce", "two transactional producers", r".*error_message",
             "If a request contains transactional batches of two producers, Yeoul returns the error code without a message"),
     Allowed("Produce", "offsets with gaps", ".*",
