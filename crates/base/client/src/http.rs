@@ -1,18 +1,16 @@
 //! The HTTP client for OAuth providers, trace collectors, schema registries and a broker's HTTP listener.
-//! It follows no redirects and uses no proxy.
+//! It follows no redirects. It always uses the real network, also in a simulation.
 
 use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper::header::{self, HeaderValue};
-use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use net::{Sockets, TcpSockets};
+use config::ConfigError;
+use hyper::Uri;
 use protocol::Secret;
-use tls::Connector;
+use reqwest::header::{self, HeaderValue};
+use reqwest::{Client, RequestBuilder, StatusCode};
+use tls::http::cause;
 use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -43,21 +41,6 @@ impl Url {
     /// Whether requests use TLS.
     pub fn is_https(&self) -> bool {
         self.0.scheme_str() == Some("https")
-    }
-
-    fn address(&self) -> String {
-        let port = self.0.port_u16().unwrap_or(if self.is_https() { 443 } else { 80 });
-        format!("{}:{port}", self.0.host().unwrap_or_default())
-    }
-
-    fn request(&self, method: &str) -> hyper::http::request::Builder {
-        Request::builder()
-            .method(method)
-            .uri(self.0.path_and_query().map_or("/", |path| path.as_str()))
-            .header(header::HOST, self.0.authority().map_or("", |authority| authority.as_str()))
-            .header(header::ACCEPT, "application/json")
-            .header(header::USER_AGENT, concat!("yeoul/", env!("CARGO_PKG_VERSION")))
-            .header(header::CONNECTION, "close")
     }
 }
 
@@ -92,23 +75,40 @@ fn sensitive(secret: &Secret) -> io::Result<HeaderValue> {
     Ok(value)
 }
 
-/// A server and the trusted certificates for it.
-#[derive(Debug)]
+/// A server and the client for it.
+#[derive(Clone)]
 pub struct Endpoint {
     /// The address of each request.
     pub url: Url,
-    /// Required for HTTPS.
-    pub tls: Option<Connector>,
+    /// Has the trusted certificates and the proxy.
+    pub client: Client,
     /// The time for the connection, the request and the response together.
     pub timeout: Duration,
     /// The largest accepted body, in bytes.
     pub response_bytes_max: usize,
 }
 
+/// Omits the client, whose proxy can have a password.
+impl std::fmt::Debug for Endpoint {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Endpoint").field("url", &self.url).finish_non_exhaustive()
+    }
+}
+
 impl Endpoint {
-    /// Returns an endpoint without trusted certificates, with a timeout of 30 s and bodies of at most 1 MiB.
+    /// Returns an endpoint without a proxy or trusted certificates, with a timeout of 30 s and bodies of at most 1 MiB.
     pub fn new(url: Url) -> Endpoint {
-        Endpoint { url, tls: None, timeout: TIMEOUT, response_bytes_max: RESPONSE_BYTES_MAX }
+        Endpoint { url, client: tls::http::direct(None), timeout: TIMEOUT, response_bytes_max: RESPONSE_BYTES_MAX }
+    }
+
+    /// Like [`new`](Endpoint::new), with the proxy and the certificates of the settings or the environment.
+    ///
+    /// # Errors
+    /// Those of [`tls::http::external`], which also describes `lookup`.
+    pub fn external(url: Url, lookup: impl Fn(&str) -> Option<String>) -> Result<Endpoint, ConfigError> {
+        let client = tls::http::external(url.is_https(), lookup)?.build();
+        let client = client.map_err(|error| ConfigError::new(cause(error).to_string()))?;
+        Ok(Endpoint { url, client, timeout: TIMEOUT, response_bytes_max: RESPONSE_BYTES_MAX })
     }
 
     /// Sends a GET request.
@@ -117,7 +117,7 @@ impl Endpoint {
     /// [`io::ErrorKind::TimedOut`] after [`timeout`](Endpoint::timeout). Also if the connection or TLS fails, the response is not HTTP, or
     /// its body is too large. It never retries. A status such as 500 is no error: see [`Response::success`].
     pub async fn get(&self) -> io::Result<Response> {
-        self.send(self.url.request("GET").body(Full::default()).map_err(io::Error::other)?).await
+        self.send(self.client.get(self.url.to_string())).await
     }
 
     /// Sends a GET request with the header `Authorization`.
@@ -125,8 +125,8 @@ impl Endpoint {
     /// # Errors
     /// Those of [`get`](Endpoint::get), or before it connects if `authorization` has bytes that a header cannot have.
     pub async fn get_as(&self, authorization: &Secret) -> io::Result<Response> {
-        let request = self.url.request("GET").header(header::AUTHORIZATION, sensitive(authorization)?);
-        self.send(request.body(Full::default()).map_err(io::Error::other)?).await
+        let request = self.client.get(self.url.to_string()).header(header::AUTHORIZATION, sensitive(authorization)?);
+        self.send(request).await
     }
 
     /// Sends a POST request with a form.
@@ -134,9 +134,9 @@ impl Endpoint {
     /// # Errors
     /// Those of [`get_as`](Endpoint::get_as). The server may have processed the form.
     pub async fn post_form(&self, authorization: &Secret, form: String) -> io::Result<Response> {
-        let request = self.url.request("POST").header(header::AUTHORIZATION, sensitive(authorization)?);
+        let request = self.client.post(self.url.to_string()).header(header::AUTHORIZATION, sensitive(authorization)?);
         let request = request.header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
-        self.send(request.body(form.into()).map_err(io::Error::other)?).await
+        self.send(request.body(form)).await
     }
 
     /// Sends a POST request with JSON.
@@ -144,8 +144,8 @@ impl Endpoint {
     /// # Errors
     /// Those of [`get`](Endpoint::get). The server may have processed the body.
     pub async fn post_json(&self, json: Bytes) -> io::Result<Response> {
-        let request = self.url.request("POST").header(header::CONTENT_TYPE, "application/json");
-        self.send(request.body(json.into()).map_err(io::Error::other)?).await
+        let request = self.client.post(self.url.to_string()).header(header::CONTENT_TYPE, "application/json");
+        self.send(request.body(json)).await
     }
 
     /// Sends a POST request with JSON and the header `Authorization`.
@@ -153,51 +153,64 @@ impl Endpoint {
     /// # Errors
     /// Those of [`get_as`](Endpoint::get_as). The server may have processed the body.
     pub async fn post_json_as(&self, authorization: &Secret, json: Bytes) -> io::Result<Response> {
-        let request = self.url.request("POST").header(header::AUTHORIZATION, sensitive(authorization)?);
+        let request = self.client.post(self.url.to_string()).header(header::AUTHORIZATION, sensitive(authorization)?);
         let request = request.header(header::CONTENT_TYPE, "application/json");
-        self.send(request.body(json.into()).map_err(io::Error::other)?).await
+        self.send(request.body(json)).await
     }
 
-    async fn send(&self, request: Request<Full<Bytes>>) -> io::Result<Response> {
+    async fn send(&self, request: RequestBuilder) -> io::Result<Response> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no response within {:?}", self.timeout));
         timeout(self.timeout, self.exchange(request)).await.map_err(late)?
     }
 
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> io::Result<Response> {
-        let address = self.url.address();
-        let mut stream = TcpSockets.connect(&address).await?;
-        if self.url.is_https() {
-            let tls = self.tls.as_ref().ok_or_else(|| io::Error::other("HTTPS needs trusted certificates"))?;
-            stream = crate::security::start_tls(tls, &address, stream).await?;
+    async fn exchange(&self, request: RequestBuilder) -> io::Result<Response> {
+        let request = request.header(header::ACCEPT, "application/json").header(header::CONNECTION, "close");
+        let mut response = request.send().await.map_err(cause)?;
+        let mut body = Vec::<u8>::new();
+        while let Some(chunk) = response.chunk().await.map_err(cause)? {
+            if body.len() + chunk.len() > self.response_bytes_max {
+                return Err(io::Error::other(format!("the response has more than {} bytes", self.response_bytes_max)));
+            }
+            body.extend_from_slice(&chunk);
         }
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        let response = async move {
-            let (head, body) = sender.send_request(request).await.map_err(io::Error::other)?.into_parts();
-            let body = Limited::new(body, self.response_bytes_max).collect().await.map_err(io::Error::other)?;
-            Ok(Response { status: head.status, body: body.to_bytes() })
-        };
-        // The response reports the errors of the connection.
-        let drive = async move {
-            let _ = connection.await;
-            std::future::pending().await
-        };
-        tokio::select! {
-            biased;
-            response = response => response,
-            never = drive => never,
-        }
+        Ok(Response { status: response.status(), body: body.into() })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+    use tokio::net::TcpListener;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_request_passes_the_proxy_follows_no_redirect_and_limits_its_response() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy = format!("http://me:SECRET@{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let (mut stream, mut request) = (BufReader::new(stream), String::new());
+                while stream.read_line(&mut request).await.unwrap() > 2 {}
+                stream
+                    .write_all(format!("HTTP/1.0 302 Found\r\nLocation: /b\r\n\r\n{request}").as_bytes())
+                    .await
+                    .unwrap();
+            }
+        });
+        let url = Url::parse("http://login.invalid/a").unwrap();
+        let endpoint = Endpoint::external(url, |name| (name == "proxy.url").then(|| proxy.clone())).unwrap();
+        let echo = String::from_utf8(endpoint.get().await.unwrap().body.to_vec()).unwrap();
+        assert!(echo.starts_with("GET http://login.invalid/a ") && echo.contains("proxy-authorization"), "{echo}");
+        let small = Endpoint { response_bytes_max: 9, ..endpoint };
+        assert!(small.get().await.err().unwrap().to_string().contains("more than 9 bytes"));
+    }
 
     #[test]
     fn a_url_needs_http_and_a_host() {
-        let address = |text| Url::parse(text).map(|url| url.address());
-        assert_eq!(address("https://login.example/token?a=b").as_deref(), Some("login.example:443"));
-        assert_eq!(address("http://[::1]:8080").as_deref(), Some("[::1]:8080"));
+        let address = |text| Url::parse(text).map(|url| url.to_string());
+        assert_eq!(address("https://login.example/token?a=b").as_deref(), Some("https://login.example/token?a=b"));
+        assert_eq!(address("http://[::1]:8080").as_deref(), Some("http://[::1]:8080/"));
         for wrong in ["ftp://h/", "h/token", "https://", "https://user:password@h/", "http://h/\r\nx"] {
             assert_eq!(address(wrong), None, "{wrong}");
         }

@@ -9,9 +9,11 @@
 mod broker;
 mod client_metrics;
 mod describe;
+mod duration;
 mod dynamic;
 mod error;
 mod group;
+mod http;
 pub mod keys;
 mod layers;
 mod listener;
@@ -39,14 +41,16 @@ pub use describe::{
     ConfigRow, Source, Synonym, describe_broker, describe_client_metrics, describe_cluster_defaults, describe_group,
     describe_loggers, describe_topic, is_sensitive,
 };
+pub use duration::iso_duration_ms;
 pub use dynamic::{Level, validate_dynamic};
 pub use error::{ConfigError, Notice};
 pub use group::{Assignor, MigrationPolicy, validate_group_configs};
+pub use http::{CONSOLE_REGISTRY_PREFIX, is_http_setting};
 pub use keys::Key;
 pub use layers::{Layers, Overrides};
 pub use listener::{HostPort, Listener, SecurityProtocol, is_loopback, parse_host_port};
 pub use logger::{LOGGERS, LogLevel, LogLevels, ROOT_LOGGER, is_logger};
-pub use pattern::Pattern;
+pub use pattern::{Pattern, bounded_regex};
 pub use properties::{Properties, PropertiesError};
 pub use providers::{Sources, resolve_references};
 pub use reference::reference_page;

@@ -1,6 +1,6 @@
 //! Regular expressions from clients.
 
-use regex_automata::meta::Regex;
+use regex_automata::meta::{Config, Regex};
 
 /// The limit for the length of a pattern. Its parser needs up to 3 KB for each byte.
 const TEXT_BYTES_MAX: usize = 4096;
@@ -8,6 +8,14 @@ const TEXT_BYTES_MAX: usize = 4096;
 const COMPILED_BYTES_MAX: usize = 128 * 1024;
 /// The compiler can need milliseconds for a class, because it visits each of its characters to ignore their case.
 const FOLDED_CLASSES_MAX: usize = 32;
+
+/// Configures a client's regular expression, whose automaton may have `bytes_max` bytes.
+///
+/// Other crates enable the faster engines for the whole program. Their tables and caches would add megabytes to each expression.
+pub fn bounded_regex(bytes_max: usize) -> Config {
+    let plain = Regex::config().dfa(false).hybrid(false).onepass(false).backtrack(false).auto_prefilter(false);
+    plain.nfa_size_limit(Some(bytes_max))
+}
 
 /// A regular expression that must match a whole text. It has no look-around and no back-references, so matching takes linear time.
 #[derive(Clone, Debug)]
@@ -19,7 +27,7 @@ impl Pattern {
         if pattern.len() > TEXT_BYTES_MAX || folded_classes(pattern) > FOLDED_CLASSES_MAX {
             return None;
         }
-        let bounded = Regex::config().nfa_size_limit(Some(COMPILED_BYTES_MAX));
+        let bounded = bounded_regex(COMPILED_BYTES_MAX);
         Regex::builder().configure(bounded).build(&format!(r"\A(?:{pattern})\z")).ok().map(Pattern)
     }
 

@@ -161,29 +161,7 @@ fn offset_reset(setting: &Setting, text: &str) -> Result<(), String> {
 
 /// Whether the text is an ISO 8601 duration in days, hours, minutes and seconds that is not negative.
 fn is_duration(text: &str) -> bool {
-    let Some(rest) = text.strip_prefix(['P', 'p']) else { return false };
-    let upper = rest.to_ascii_uppercase();
-    let (days, time) = match upper.split_once('T') {
-        Some((days, time)) if !time.is_empty() => (days, time),
-        Some(_) => return false,
-        None => (upper.as_str(), ""),
-    };
-    !upper.is_empty() && has_units(days, "D") && has_units(time, "HMS")
-}
-
-/// Whether the text consists of numbers with these units, each at most once and in this order. Only seconds can have a fraction.
-fn has_units(text: &str, units: &str) -> bool {
-    let mut rest = text;
-    for unit in units.chars() {
-        let Some((number, after)) = rest.split_once(unit) else { continue };
-        let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
-        let is_number = |digits: &str| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        if !is_number(whole) || !is_number(part) || (number.contains('.') && unit != 'S') {
-            return false;
-        }
-        rest = after;
-    }
-    rest.is_empty()
+    crate::iso_duration_ms(text).is_some_and(|ms| ms >= 0)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig};
 use tokio::io::AsyncWriteExt;
 
+use crate::options::Origin;
 use crate::secrets::Secrets;
 use crate::{Access, Listed, Store, StoreError, Upload, async_trait, providers, relative, within};
 
@@ -42,7 +43,7 @@ impl Bucket {
         // The callers repeat their calls, and must report an outage early.
         let retry = RetryConfig { max_retries: 3, retry_timeout: Duration::from_secs(10), ..RetryConfig::default() };
         Ok(Bucket {
-            objects: providers::connect(url, &options, retry)?,
+            objects: providers::build(url, &options, Origin::Settings, retry)?,
             prefix: relative(url.splitn(4, '/').nth(3).unwrap_or_default())?,
             secrets: Arc::new(Secrets::of(&settings)),
             access,

@@ -6,6 +6,7 @@
 mod bucket;
 mod directory;
 mod http;
+mod options;
 pub mod paced;
 mod providers;
 mod secrets;
@@ -107,7 +108,10 @@ pub trait Upload: Send {
     async fn finish(self: Box<Self>) -> Result<(), StoreError>;
 }
 
-/// Returns the store at a URL: `file://` or a path, `s3://`, `gs://`, `az://` or `abfss://`. [`connect`] describes the options.
+/// Returns the store at a URL: `file://` or a path, `s3://`, `gs://`, `az://` or `abfss://`.
+///
+/// `options` are the `rsm.config.*` without that prefix: the names of `object_store` with `_` or `.` between words, `proxy.*` and `ssl.*`.
+/// They override the provider's environment variables. A directory needs none.
 ///
 /// It sends no request, so it succeeds while the store is absent. The first write creates a directory.
 pub fn open(url: &str, options: &[(String, String)]) -> Result<Arc<dyn Store>, StoreError> {
@@ -119,6 +123,11 @@ pub fn open_read_only(url: &str, options: &[(String, String)]) -> Result<Arc<dyn
     Access::Read.open(url, options)
 }
 
+/// Whether a URL names a bucket. `s3:/bucket` is a mistake, not a relative path.
+pub fn is_bucket(url: &str) -> bool {
+    url.contains(":/") && !url.starts_with("file:")
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Access {
     Read,
@@ -128,8 +137,7 @@ enum Access {
 impl Access {
     fn open(self, url: &str, options: &[(String, String)]) -> Result<Arc<dyn Store>, StoreError> {
         Ok(match url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")) {
-            // `s3:/bucket` is a mistake, not a relative path.
-            None if url.contains(":/") => Arc::new(bucket::Bucket::new(url, options, self)?),
+            None if is_bucket(url) => Arc::new(bucket::Bucket::new(url, options, self)?),
             path => Arc::new(directory::Directory::new(path.unwrap_or(url), self)?),
         })
     }

@@ -9,15 +9,21 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig};
 
+use crate::options::{Options, Origin, plain_name};
 use crate::secrets::Secrets;
 use crate::{StoreError, http, printable};
 
 /// Returns the client for the bucket of a URL, without a request. Its keys are relative to the bucket.
 ///
-/// `options` have the names of `object_store`, with `_` or `.` between words. They override the provider's environment variables.
-pub fn connect(
+/// The provider's environment variables configure it.
+pub fn connect(url: &str, retry: RetryConfig) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    build(url, &[], Origin::Environment, retry)
+}
+
+pub(crate) fn build(
     url: &str,
     options: &[(String, String)],
+    origin: Origin,
     retry: RetryConfig,
 ) -> Result<Arc<dyn ObjectStore>, StoreError> {
     if printable(url) != url {
@@ -26,22 +32,26 @@ pub fn connect(
     }
     let settings = settings(url, options);
     settings.iter().try_for_each(|(name, value)| check(name, value))?;
+    let unknown = || StoreError::Invalid("use a directory, or a URL with s3://, gs://, az:// or abfss://".into());
+    let provider = provider(url).ok_or_else(unknown)?;
+    let client = http::Client::new(Options::new(provider, origin, variables(url), options)?)?;
     // The builders have the same methods, but no common trait.
     macro_rules! build {
         ($builder:ty) => {{
-            let mut builder =
-                <$builder>::from_env().with_url(url).with_http_connector(http::Connector).with_retry(retry);
-            for (name, value) in options {
+            let mut builder = <$builder>::from_env().with_url(url).with_http_connector(client).with_retry(retry);
+            for (name, value) in options.iter().filter(|(name, _)| !tls::http::is_setting(&plain_name(provider, name)))
+            {
                 builder = builder.with_config(option(name)?, value);
             }
+            // Only the client applies this option: see its `connect`.
+            builder = builder.with_config(option("allow_http")?, "false");
             Ok(Arc::new(builder.build().map_err(|why| StoreError::Invalid(Secrets::of(&settings).hide(&why)))?))
         }};
     }
-    match provider(url) {
-        Some("AWS_") => build!(AmazonS3Builder),
-        Some("GOOGLE_") => build!(GoogleCloudStorageBuilder),
-        Some(_) => build!(MicrosoftAzureBuilder),
-        None => Err(StoreError::Invalid("use a directory, or a URL with s3://, gs://, az:// or abfss://".into())),
+    match provider {
+        "AWS_" => build!(AmazonS3Builder),
+        "GOOGLE_" => build!(GoogleCloudStorageBuilder),
+        _ => build!(MicrosoftAzureBuilder),
     }
 }
 
@@ -57,10 +67,12 @@ fn provider(url: &str) -> Option<&'static str> {
 
 /// Returns the provider's environment variables and the options, with names in the form `access_key_id`.
 pub(crate) fn settings(url: &str, options: &[(String, String)]) -> Vec<(String, String)> {
-    let variables =
-        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
-    let variables = variables.filter(|(name, _)| provider(url).is_some_and(|start| name.starts_with(start)));
-    variables.chain(options.iter().cloned()).map(|(name, value)| (normalized(&name), value)).collect()
+    variables(url).chain(options.iter().cloned()).map(|(name, value)| (normalized(&name), value)).collect()
+}
+
+fn variables(url: &str) -> impl Iterator<Item = (String, String)> {
+    let all = std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    all.filter(move |(name, _)| provider(url).is_some_and(|start| name.starts_with(start)))
 }
 
 fn normalized(name: &str) -> String {
@@ -68,6 +80,11 @@ fn normalized(name: &str) -> String {
 }
 
 fn option<Key: FromStr>(name: &str) -> Result<Key, StoreError> {
+    if ["bucket", "bucket_name", "container_name"].iter().any(|end| normalized(name).ends_with(end)) {
+        return Err(StoreError::Invalid(format!(
+            "`{name}` has no effect, because the URL names the bucket. Remove it"
+        )));
+    }
     let unknown = |_| StoreError::Invalid(format!("this provider has no option `{name}`. See docs/tiering.md"));
     normalized(name).parse().map_err(unknown)
 }

@@ -21,7 +21,7 @@ pub(crate) struct Secrets(Vec<String>);
 
 impl Secrets {
     pub(crate) fn of(settings: &[(String, String)]) -> Secrets {
-        let is_secret = |name: &str| ["key", "secret", "token"].iter().any(|word| name.contains(word));
+        let is_secret = |name: &str| ["key", "secret", "token", "password"].iter().any(|word| name.contains(word));
         let secrets = settings.iter().filter(|(name, value)| is_secret(name) && value.len() > 3);
         let mut values: Vec<String> = secrets.map(|(_, value)| value.clone()).collect();
         // A secret can contain a shorter one.

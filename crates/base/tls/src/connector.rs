@@ -63,6 +63,10 @@ impl Connector {
         Arc::clone(&self.0.lock())
     }
 
+    pub(crate) fn config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.loaded().config)
+    }
+
     /// Performs the handshake with `host`: a name or an IP address, without port. It has no time limit.
     ///
     /// Flush the returned stream after each message.

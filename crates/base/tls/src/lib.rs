@@ -11,6 +11,7 @@ mod certificate;
 mod connector;
 mod failure;
 mod handshakes;
+pub mod http;
 mod identity;
 mod jks;
 mod mapping;

@@ -33,7 +33,7 @@ impl Store {
         let location = location.strip_prefix("file://").unwrap_or(location);
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
         let base = format!("{scheme}://{}", rest.split('/').next().unwrap_or(rest));
-        let objects = store::connect(&base, &[], RetryConfig::default()).map_err(io::Error::other)?;
+        let objects = store::connect(&base, RetryConfig::default()).map_err(io::Error::other)?;
         Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into() })
     }
 

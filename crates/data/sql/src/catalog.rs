@@ -66,7 +66,9 @@ impl Catalog<'_> {
 
     fn endpoint(self, path: &str, timeout: Duration) -> io::Result<Endpoint> {
         let url = Url::parse(&format!("{}/v1/{path}", self.0.trim_end_matches('/')));
-        let url = url.ok_or_else(|| io::Error::other("the address is not a valid http:// URL"))?;
+        let url = url
+            .filter(|url| !url.is_https())
+            .ok_or_else(|| io::Error::other("the address is not a valid http:// URL"))?;
         Ok(Endpoint { timeout, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) })
     }
 }

@@ -1,5 +1,7 @@
 //! Formats tables like Kafka's tools: columns with a minimum width, separated by a blank.
 
+use unicode_width::UnicodeWidthStr;
+
 /// The default minimum width of a column.
 pub(crate) const DEFAULT_WIDTH: usize = 15;
 
@@ -28,10 +30,11 @@ pub fn aligned<'a>(titles: impl IntoIterator<Item = &'a str>, rows: impl Iterato
     let rows: Vec<Vec<String>> = std::iter::once(titles).chain(rows).collect();
     let columns = rows.first().map_or(0, Vec::len);
     let widths: Vec<usize> = (0..columns)
-        .map(|column| rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0))
+        .map(|column| rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.width()).max().unwrap_or(0))
         .collect();
     let line = |row: &Vec<String>| {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+        let cells: Vec<String> =
+            row.iter().zip(&widths).map(|(cell, width)| cell.clone() + &" ".repeat(width - cell.width())).collect();
         format!("{}\n", cells.join("  ").trim_end())
     };
     rows.iter().map(line).collect()
@@ -84,6 +87,12 @@ pub fn or_missing(value: Option<impl ToString>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_korean_letter_takes_two_columns_of_the_terminal() {
+        let rows = [vec!["여울물".to_owned(), "1".to_owned()]];
+        assert_eq!(aligned(["NAME", "LAG"], rows.into_iter()), "NAME    LAG\n여울물  1\n");
+    }
 
     #[test]
     fn cells_are_padded_to_the_width_of_their_column() {

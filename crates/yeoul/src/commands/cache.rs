@@ -138,10 +138,10 @@ fn endpoint(http: &str, settings: Option<&Path>) -> Result<(Endpoint, Option<Sec
     let settings = settings.map(read_properties).transpose()?.unwrap_or_default();
     let settings = resolve_references(&settings).map_err(Failure::Failed)?;
     let tls = url.is_https().then(|| tls::Connector::new(|key| settings.get(key).map(str::to_owned)));
-    let tls = tls.transpose().map_err(Failure::failed)?;
+    let client = tls::http::direct(tls.transpose().map_err(Failure::failed)?.as_ref());
     // Other machines must not see the password.
     let authorization = if url.is_https() || is_loopback(host) { authorization(&settings)? } else { None };
-    Ok((Endpoint { tls, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) }, authorization))
+    Ok((Endpoint { client, response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url) }, authorization))
 }
 
 /// Returns the user of SCRAM or PLAIN in the form of HTTP Basic. `None` if the settings have no such user.

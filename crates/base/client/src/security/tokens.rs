@@ -15,7 +15,7 @@ use sasl::LoginModule;
 use sasl::client::{AccessToken, ClientCredentials};
 use tokio::sync::Mutex;
 
-use super::{Lookup, SecurityError, connector};
+use super::{Lookup, SecurityError};
 use crate::ClientError;
 use crate::http::{Endpoint, Url};
 
@@ -64,10 +64,10 @@ impl TokenSource {
         let url = Url::parse(text).ok_or_else(|| format!("{URL} must begin with https://, http:// or file:"))?;
         let option = |key: &str| module.and_then(|module| module.text(key));
         // As in Kafka, the JAAS options configure TLS for the provider. The other `ssl.*` settings apply to brokers.
-        let tls = url.is_https().then(|| connector(&option)).transpose()?;
+        let endpoint =
+            Endpoint::external(url, |key| option(key).map(str::to_owned)).map_err(|error| error.to_string())?;
         let timeout = millis(settings, SASL_LOGIN_CONNECT_TIMEOUT_MS)? + millis(settings, SASL_LOGIN_READ_TIMEOUT_MS)?;
-        let (endpoint, credentials) =
-            (Endpoint { tls, timeout, ..Endpoint::new(url) }, client_credentials(settings, &option)?);
+        let (endpoint, credentials) = (Endpoint { timeout, ..endpoint }, client_credentials(settings, &option)?);
         Ok(TokenSource::Provider(Box::new(Provider { endpoint, credentials, cached: Mutex::default() })))
     }
 

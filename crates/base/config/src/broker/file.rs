@@ -33,6 +33,7 @@ pub(super) fn check(file: &Properties, filled: &Properties) -> (Vec<ConfigError>
                 Err(message) => errors.push(with_hint(ConfigError::new(message), row)),
             },
             None if super::authorization::KEYS.contains(&key) => {}
+            None if key.strip_prefix(crate::CONSOLE_REGISTRY_PREFIX).is_some_and(crate::is_http_setting) => {}
             None if key.starts_with("yeoul.") => errors.push(unknown_own(key)),
             None if key.starts_with("config.providers.") || key.starts_with(super::tier::STORE_PREFIX) => {}
             None if let Some(row) = of_login(key) => errors.extend(parse(row, value).err().map(ConfigError::new)),

@@ -76,3 +76,51 @@ async fn an_upload_without_tls_has_the_hash_of_its_content() {
     while stream.read_line(&mut request).await.unwrap() > 2 {}
     assert!(request.contains("x-amz-content-sha256: ba7816bf8f01cfea"), "{request}");
 }
+
+#[test]
+fn an_option_without_an_effect_is_refused() {
+    for option in [
+        ("allow.invalid.certificates", "true"),
+        ("aws_http2_only", "true"),
+        ("timeout", "5s"),
+        ("allow.http", "perhaps"),
+        ("bucket", "other"),
+        ("proxy.ca.certificate", "SECRET"),
+        ("proxy_url", "socks5://id:SECRET@proxy"),
+        ("ssl.truststore.location", "/missing"),
+        ("ssl.truststore.path", "/missing"),
+    ] {
+        let why = open(S3, &[option]).unwrap_err().to_string();
+        assert!(why.contains(option.0) && !why.contains("SECRET"), "{why}");
+    }
+}
+
+/// Returns the first line that a server gets, if `option` has its address.
+async fn first_request(option: &str, others: &[(&str, &str)]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let address = format!("http://{}", listener.local_addr().expect("an address"));
+    let store = open(S3, &[others, &[(option, &address)]].concat()).expect("the options are valid");
+    let read = async {
+        let stream = listener.accept().await.expect("a connection").0;
+        BufReader::new(stream).lines().next_line().await.expect("a request").unwrap_or_default()
+    };
+    tokio::select! {
+        line = read => line,
+        result = store.get("a") => format!("{result:?}"),
+    }
+}
+
+#[tokio::test]
+async fn requests_pass_the_proxy_unless_it_excludes_their_host() {
+    let options = [&LOGIN[..], &[("endpoint", "https://bucket.invalid")]].concat();
+    assert_eq!(first_request("proxy.url", &options).await, "CONNECT bucket.invalid:443 HTTP/1.1");
+    let options =
+        [LOGIN, [("proxy.url", "127.0.0.1:1"), ("proxy.excludes", "127.0.0.1"), ("allow.http", "yes")]].concat();
+    assert_eq!(first_request("endpoint", &options).await, "GET /bucket/prefix/a HTTP/1.1");
+}
+
+#[tokio::test]
+async fn instance_credentials_bypass_the_proxy() {
+    let line = first_request("metadata.endpoint", &[("proxy.url", "127.0.0.1:1")]).await;
+    assert_eq!(line, "PUT /latest/api/token HTTP/1.1");
+}

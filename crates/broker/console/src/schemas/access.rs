@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
+use config::CONSOLE_REGISTRY_PREFIX;
 use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
 use formats::remote::{self, Client, Proxy};
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -37,7 +38,17 @@ pub(crate) fn has_registry(cx: &Context) -> bool {
 
 fn external(cx: &Context) -> Option<&Result<Client, String>> {
     let url = || cx.inspector().config().get(YEOUL_CONSOLE_REGISTRY_URL).filter(|url| !url.is_empty());
-    cx.console().external_registry.get_or_init(|| url().map(|url| Client::at(&url, |_| None))).as_ref()
+    let setting = |name: &str| {
+        let name = format!("{CONSOLE_REGISTRY_PREFIX}{}", name.strip_prefix("schema.registry.")?);
+        cx.inspector().config().values().file.get(&name).map(str::to_owned)
+    };
+    cx.console().external_registry.get_or_init(|| url().map(|url| Client::at(&url, setting))).as_ref()
+}
+
+/// The client's advice names the settings of the commands.
+fn with_own_settings(error: remote::Error) -> remote::Error {
+    let remote::Error::Unavailable(why) = error else { return error };
+    remote::Error::Unavailable(why.replace("`schema.registry.", &format!("`{CONSOLE_REGISTRY_PREFIX}")))
 }
 
 pub(super) fn may_describe(cx: &Context, subject: &str) -> bool {
@@ -92,7 +103,11 @@ impl Registry {
         self.outage.get().cloned().map_or(Ok(()), Err)?;
         let deadline = self.deadline.min(Instant::now() + REQUEST_DURATION_MAX);
         let late = |_| Err(remote::Error::Unavailable("the schema registry does not answer in time".to_owned()));
-        match tokio::time::timeout_at(deadline.into(), self.route(target)).await.unwrap_or_else(late) {
+        match tokio::time::timeout_at(deadline.into(), self.route(target))
+            .await
+            .unwrap_or_else(late)
+            .map_err(with_own_settings)
+        {
             Err(error @ remote::Error::Unavailable(_)) => Err(self.outage.get_or_init(|| error).clone()),
             answer => answer,
         }

@@ -1,15 +1,18 @@
-//! Lays out the text of a schema, and compares two texts line by line (pure).
+//! Lays out the text of a schema, and compares two texts line by line.
+
+use std::time::{Duration, Instant};
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use similar::{Algorithm, DiffTag, capture_diff_slices_deadline};
 
 use crate::topics::indented_within;
 
 /// The limit for the product of a text's size and its depth, which bounds the indentation.
 const INDENTATION_MAX: usize = 8 << 20;
 const JOINED_BYTES_MAX: usize = 100;
-/// The limit for the pairs of lines to compare. Beyond it, all lines between the first and the last change count as changed.
-const PAIRS_MAX: usize = 4_000_000;
+/// After this time, the lines that are not compared yet count as changed.
+const DURATION_MAX: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -49,16 +52,15 @@ pub(super) fn laid_out(schema: &str) -> String {
 }
 
 /// A new last field adds a comma to the line before it. That is no change.
-fn is_same(old: &str, new: &str) -> bool {
-    old.strip_suffix(',').unwrap_or(old) == new.strip_suffix(',').unwrap_or(new)
+fn without_commas(text: &str) -> Vec<&str> {
+    text.lines().map(|line| line.strip_suffix(',').unwrap_or(line)).collect()
 }
 
 /// Returns all lines of both texts.
 pub(super) fn compare(old: &str, new: &str) -> Vec<Lines> {
+    let deadline = Some(Instant::now() + DURATION_MAX);
+    let steps = capture_diff_slices_deadline(Algorithm::Myers, &without_commas(old), &without_commas(new), deadline);
     let (old, new) = (Vec::from_iter(old.lines()), Vec::from_iter(new.lines()));
-    let head = old.iter().zip(&new).take_while(|(old, new)| is_same(old, new)).count();
-    let tail =
-        old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(|(old, new)| is_same(old, new)).count();
     let mut all = Vec::<Lines>::new();
     let mut add = |change, lines: &[&str]| {
         let text = lines.iter().flat_map(|line| [*line, "\n"]);
@@ -67,41 +69,15 @@ pub(super) fn compare(old: &str, new: &str) -> Vec<Lines> {
             _ => all.extend((!lines.is_empty()).then(|| Lines { change, text: text.collect() })),
         }
     };
-    add(Change::Same, &new[..head]);
-    align(&old[head..old.len() - tail], &new[head..new.len() - tail], &mut add);
-    add(Change::Same, &new[new.len() - tail..]);
+    for step in steps {
+        if step.tag() == DiffTag::Equal {
+            add(Change::Same, &new[step.new_range()]);
+        } else {
+            add(Change::Removed, old.get(step.old_range()).unwrap_or_default());
+            add(Change::Added, new.get(step.new_range()).unwrap_or_default());
+        }
+    }
     all
-}
-
-fn align(old: &[&str], new: &[&str], add: &mut impl FnMut(Change, &[&str])) {
-    let (mut row, mut column, width) = (0, 0, new.len() + 1);
-    if let Some(common) = common_lines(old, new) {
-        while row < old.len() && column < new.len() {
-            let (change, line) = match row * width + column {
-                _ if is_same(old[row], new[column]) => (Change::Same, new[column]),
-                cell if common[cell + width] >= common[cell + 1] => (Change::Removed, old[row]),
-                _ => (Change::Added, new[column]),
-            };
-            add(change, &[line]);
-            row += usize::from(change != Change::Added);
-            column += usize::from(change != Change::Removed);
-        }
-    }
-    add(Change::Removed, &old[row..]);
-    add(Change::Added, &new[column..]);
-}
-
-/// Returns the length of the longest common subsequence for each pair of suffixes, with a row for each suffix of `old`.
-fn common_lines(old: &[&str], new: &[&str]) -> Option<Vec<u16>> {
-    let width = new.len() + 1;
-    let mut common = vec![0_u16; (old.len() + 1).checked_mul(width).filter(|pairs| *pairs <= PAIRS_MAX)?];
-    for (row, old) in old.iter().enumerate().rev() {
-        for (column, new) in new.iter().enumerate().rev() {
-            let (cell, below) = (row * width + column, (row + 1) * width + column);
-            common[cell] = if is_same(old, new) { common[below + 1] + 1 } else { common[below].max(common[cell + 1]) };
-        }
-    }
-    Some(common)
 }
 
 #[cfg(test)]
@@ -121,8 +97,9 @@ mod tests {
     }
 
     #[test]
-    fn huge_texts_are_replaced_as_a_whole_and_not_indented() {
-        assert_eq!(compare(&"a\nb\n".repeat(9000), &"b\na\n".repeat(9000)).len(), 2);
+    fn huge_texts_are_compared_but_not_indented() {
+        let (old, new) = ("a\nb\n".repeat(2000), "b\na\n".repeat(2000));
+        assert_eq!(without(&compare(&old, &new), Change::Removed), new);
         let deep = "[".repeat(100_000) + &"]".repeat(100_000);
         assert_eq!(laid_out(&deep), deep);
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::keys::broker::{CONTROLLER_QUORUM_AUTO_JOIN_ENABLE, YEOUL_LOGIN_TIMEOUT_MS};
-use config::{BrokerConfig, Listener, SecurityProtocol};
+use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
 use futures::future::BoxFuture;
 use host::Host;
 use net::{Budget, Sockets};
@@ -43,6 +43,18 @@ const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The memory of each listener for large requests before the login.
 const LOGIN_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// Refuses wrong options of the store. It sends no request, so the broker also starts during an outage.
+fn open_bucket(config: &BrokerConfig) -> Result<Option<Arc<dyn store::Store>>, ConfigError> {
+    let (roles, options) = (&config.node.roles, &config.tier.options);
+    let Some(url) = config.tier.url.as_ref().filter(|_| roles.broker && !roles.witness) else { return Ok(None) };
+    if store::is_bucket(url) {
+        return store::open(url, options).map(Some).map_err(|error| ConfigError::new(error.to_string()));
+    }
+    let Some((name, _)) = options.first() else { return Ok(None) };
+    let error = ConfigError::new(format!("`rsm.config.{name}` has no effect, because the store is a directory"));
+    Err(error.with_hint("remove it, or name a bucket in `rsm.config.url`"))
+}
+
 impl Server {
     /// Starts a node on formatted log directories. When this returns, a broker serves clients and a controller has the current metadata.
     ///
@@ -66,8 +78,11 @@ impl Server {
         host: Host,
         sockets: Arc<dyn Sockets>,
         config: BrokerConfig,
-        options: ServerOptions,
+        mut options: ServerOptions,
     ) -> Result<Server, StartError> {
+        if options.tier_store.is_none() {
+            options.tier_store = open_bucket(&config)?;
+        }
         let start = || Server::start_node(host.clone(), Arc::clone(&sockets), config.clone(), options.clone());
         let Some(replacement) = options.replacement else { return start().await };
         let security = Outgoing::new(&config).map_err(StartError::Join)?.security(Route::Controller);

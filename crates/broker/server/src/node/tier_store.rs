@@ -44,7 +44,7 @@ impl Node {
         self.tier_store().err()
     }
 
-    /// Returns the store at `rsm.config.url`, without a request to it. The first use opens it, so no start depends on it.
+    /// Returns the store at `rsm.config.url`, without a request to it. The start opens a bucket, and the first use a directory.
     pub(crate) fn tier_store(&self) -> Result<TierStore, StoreError> {
         Ok(TierStore {
             unchecked: self.open_store()?,

@@ -3,6 +3,8 @@
 use std::fmt::Write;
 use std::path::Path;
 
+use chrono::DateTime;
+use config::Properties;
 use host::Disk;
 use protocol::Uuid;
 
@@ -38,18 +40,11 @@ pub(crate) fn encode(properties: &MetaProperties, now_ms: i64) -> String {
 
 /// Decodes the file. A broker that has migrated from ZooKeeper keeps version 0, in which the node id has the key `broker.id`.
 pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
-    let [mut version, mut cluster_id, mut node_id, mut broker_id, mut directory_id] = [const { None }; 5];
-    for (key, value) in text.lines().filter_map(property) {
-        match key.as_str() {
-            "version" => version = Some(value),
-            "cluster.id" => cluster_id = Some(value),
-            "node.id" => node_id = Some(value),
-            "broker.id" => broker_id = Some(value),
-            "directory.id" => directory_id = Some(value),
-            _ => {}
-        }
-    }
-    let (node_id, missing) = match version.as_deref() {
+    let properties =
+        Properties::parse(text).map_err(|_| Malformed::because("meta.properties has an invalid escape"))?;
+    let [version, cluster_id, node_id, broker_id, directory_id] =
+        ["version", "cluster.id", "node.id", "broker.id", "directory.id"].map(|key| properties.get(key));
+    let (node_id, missing) = match version {
         Some("0") => (broker_id, "meta.properties lacks broker.id"),
         Some("1") => (node_id, "meta.properties lacks node.id"),
         _ => return Err(Malformed::because("the version of meta.properties is neither 0 nor 1")),
@@ -57,10 +52,10 @@ pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
     let node_id = node_id.and_then(|id| id.parse().ok());
     let directory_id = directory_id.map(|id| id.parse()).transpose();
     Ok(MetaProperties {
-        cluster_id: cluster_id.ok_or(Malformed::because("meta.properties lacks cluster.id"))?,
+        cluster_id: cluster_id.ok_or(Malformed::because("meta.properties lacks cluster.id"))?.to_owned(),
         node_id: node_id.ok_or(Malformed::because(missing))?,
         directory_id: directory_id.map_err(|_| Malformed::because("directory.id in meta.properties is invalid"))?,
-        is_from_zookeeper: version.as_deref() == Some("0"),
+        is_from_zookeeper: version == Some("0"),
     })
 }
 
@@ -81,24 +76,6 @@ pub fn store(disk: &dyn Disk, path: &Path, properties: &MetaProperties, now_ms: 
     whole::store_whole(disk, path, encode(properties, now_ms).as_bytes())
 }
 
-/// Parses a line. Returns `None` if it is empty or a comment.
-fn property(line: &str) -> Option<(String, String)> {
-    let line = line.trim_start();
-    if line.is_empty() || line.starts_with(['#', '!']) {
-        return None;
-    }
-    let mut escaped = false;
-    let end = line.find(|c: char| {
-        let ends = !escaped && (c == '=' || c == ':' || c.is_whitespace());
-        escaped = c == '\\' && !escaped;
-        ends
-    });
-    let (key, rest) = line.split_at(end.unwrap_or(line.len()));
-    let rest = rest.trim_start();
-    let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
-    Some((unescape(key), unescape(value)))
-}
-
 fn escape(value: &str) -> String {
     let mut escaped = String::with_capacity(value.len());
     for (at, c) in value.chars().enumerate() {
@@ -110,53 +87,9 @@ fn escape(value: &str) -> String {
     escaped
 }
 
-fn unescape(value: &str) -> String {
-    let mut escaped = false;
-    let keep = |c: &char| {
-        escaped = *c == '\\' && !escaped;
-        !escaped
-    };
-    value.chars().filter(keep).collect()
-}
-
 /// Formats a UTC time like Java's `Date`: `Tue Nov 24 11:48:54 UTC 2026`.
 fn java_date(ms: i64) -> String {
-    const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let seconds = ms.div_euclid(1_000);
-    let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-    let (year, month, day) = civil(days);
-    format!(
-        "{} {} {day:02} {:02}:{:02}:{:02} UTC {year}",
-        WEEKDAYS[days.rem_euclid(7) as usize],
-        MONTHS[month],
-        second / 3_600,
-        second / 60 % 60,
-        second % 60
-    )
-}
-
-/// Converts days since 1970-01-01 to year, month (from 0) and day (from 1). Internally, years start in March, so that the leap day is the
-/// last day.
-fn civil(days: i64) -> (i64, usize, i64) {
-    const FOUR_CENTURIES: i64 = 146_097;
-    let from_march_2000 = days - 11_017;
-    let era = from_march_2000.div_euclid(FOUR_CENTURIES);
-    let day = from_march_2000.rem_euclid(FOUR_CENTURIES);
-    let century = (day / 36_524).min(3);
-    let day = day - century * 36_524;
-    let four = day / 1_461;
-    let day = day - four * 1_461;
-    let year = (day / 365).min(3);
-    let mut day = day - year * 365;
-    let lengths = [31, 30, 31, 30, 31, 31, 30, 31, 30, 31, 31, 29];
-    let mut month = 0;
-    while day >= lengths[month] {
-        day -= lengths[month];
-        month += 1;
-    }
-    let year = 2_000 + era * 400 + century * 100 + four * 4 + year + i64::from(month >= 10);
-    (year, (month + 2) % 12, day + 1)
+    DateTime::from_timestamp_millis(ms).unwrap_or_default().format("%a %b %d %H:%M:%S UTC %Y").to_string()
 }
 
 #[cfg(test)]

@@ -88,7 +88,7 @@ impl Pattern {
         let ascii = |part: &str| part.replace(r"\w", "[0-9A-Za-z_]").replace(r"\d", "[0-9]");
         let build = || {
             let pattern = Vec::from_iter(self.text.split(r"\\").map(ascii)).join(r"\\");
-            Regex::builder().configure(Regex::config().nfa_size_limit(Some(100_000))).build(&pattern).ok()
+            Regex::builder().configure(config::bounded_regex(100_000)).build(&pattern).ok()
         };
         Some(self.regex.get_or_init(build).as_ref()?.is_match(text))
     }

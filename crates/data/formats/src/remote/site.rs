@@ -6,7 +6,6 @@ use client::http::{Endpoint, Url};
 use data_encoding::BASE64;
 use percent_encoding::percent_decode_str;
 use protocol::Secret;
-use tls::Connector;
 
 const PREFIX: &str = "schema.registry.";
 const USER_INFO: &str = "basic.auth.user.info";
@@ -14,10 +13,10 @@ const USER_INFO: &str = "basic.auth.user.info";
 type Settings<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Whether a client setting configures the registry. The names are those of Confluent's serializers: `schema.registry.url`,
-/// `schema.registry.ssl.*` and `basic.auth.user.info`.
+/// `schema.registry.ssl.*`, `schema.registry.proxy.*` and `basic.auth.user.info`.
 pub fn is_setting(name: &str) -> bool {
     let own = name.strip_prefix(PREFIX);
-    own.is_some_and(|name| name == "url" || name.starts_with("ssl."))
+    own.is_some_and(|name| name == "url" || name.starts_with("ssl.") || config::is_http_setting(name))
         || [USER_INFO, "basic.auth.credentials.source"].contains(&own.unwrap_or(name))
 }
 
@@ -27,7 +26,7 @@ pub(super) struct Site {
     pub url: String,
     /// `user:password`
     login: Option<Secret>,
-    tls: Option<Connector>,
+    endpoint: Endpoint,
 }
 
 impl Site {
@@ -49,10 +48,14 @@ impl Site {
         let is_plain = port.is_none_or(|(_, port)| port.parse::<u16>().is_ok()) && !place.contains(['?', '#']);
         let url = format!("{scheme}://{}", place.trim_end_matches('/'));
         let own = |name: &str| settings(&format!("{PREFIX}{name}"));
-        let tls = Url::parse(&url).filter(|_| is_plain).ok_or(invalid)?.is_https().then(|| Connector::new(own));
-        let tls = tls.transpose().map_err(|error| format!("{PREFIX}ssl.*: {error}"))?;
+        let endpoint = Endpoint::external(Url::parse(&url).filter(|_| is_plain).ok_or(invalid)?, own);
+        let endpoint = endpoint.map_err(|error| with_prefix(&error.to_string()))?;
         let login = login.map(|login| Vec::from_iter(percent_decode_str(login)).into());
-        Ok(Site { url, login: login.or_else(|| own(USER_INFO).or_else(|| settings(USER_INFO)).map(Secret::from)), tls })
+        Ok(Site {
+            url,
+            login: login.or_else(|| own(USER_INFO).or_else(|| settings(USER_INFO)).map(Secret::from)),
+            endpoint,
+        })
     }
 
     pub fn hide_password(&self, message: String) -> String {
@@ -65,7 +68,7 @@ impl Site {
     async fn send(&self, target: &str, body: Option<&str>) -> io::Result<(u16, Vec<u8>)> {
         let endpoint = Endpoint {
             url: Url::parse(&format!("{}{target}", self.url)).ok_or_else(|| io::Error::other("invalid path"))?,
-            tls: self.tls.clone(),
+            client: self.endpoint.client.clone(),
             timeout: super::REQUEST_TIMEOUT,
             response_bytes_max: registry::BODY_BYTES_MAX,
         };
@@ -89,8 +92,10 @@ pub(super) async fn send(sites: &[Site], target: &str, body: Option<&str>) -> Re
             break;
         }
     }
-    // The advice of a TLS error names the settings for brokers, which have no effect on a registry.
-    let reworded =
-        |text: String| text.replace("`ssl.", "`schema.registry.ssl.").replace("`security.protocol`", "`https://`");
-    result.map_err(|error| reworded(error.to_string()))
+    result.map_err(|error| with_prefix(&error.to_string()))
+}
+
+/// The advice of a TLS error names the settings for brokers, which have no effect on a registry.
+fn with_prefix(message: &str) -> String {
+    tls::http::with_names(message, |name| format!("{PREFIX}{name}"))
 }

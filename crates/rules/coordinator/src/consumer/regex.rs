@@ -38,7 +38,7 @@ impl TopicRegex {
         let mut translator = TranslatorBuilder::new().unicode(false).utf8(false).build();
         let hir = translator.translate(&pattern, &tree).map_err(|_| INVALID_ESCAPE)?;
         let whole = Hir::concat(vec![Hir::look(Look::Start), hir, Hir::look(Look::End)]);
-        let config = Regex::config().nfa_size_limit(Some(AUTOMATON_BYTES_MAX)).utf8_empty(false);
+        let config = config::bounded_regex(AUTOMATON_BYTES_MAX).utf8_empty(false);
         let config = config.which_captures(regex_automata::nfa::thompson::WhichCaptures::Implicit);
         Regex::builder().configure(config).build_from_hir(&whole).map(TopicRegex).map_err(|_| "expression too large")
     }

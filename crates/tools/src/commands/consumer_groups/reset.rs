@@ -178,26 +178,10 @@ impl Plan {
     }
 }
 
-/// Splits a line of a CSV file into cells. Quoted cells can contain commas, and doubled quotes stand for one.
+/// Splits a line of a CSV file into cells.
 fn cells(line: &str) -> Vec<String> {
-    let mut cells = vec![String::new()];
-    let mut is_quoted = false;
-    let mut letters = line.trim().chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '"' if is_quoted && letters.next_if_eq(&'"').is_some() => push(&mut cells, '"'),
-            '"' => is_quoted = !is_quoted,
-            ',' if !is_quoted => cells.push(String::new()),
-            letter => push(&mut cells, letter),
-        }
-    }
-    cells
-}
-
-fn push(cells: &mut [String], letter: char) {
-    if let Some(last) = cells.last_mut() {
-        last.push(letter);
-    }
+    let reader = csv::ReaderBuilder::new().has_headers(false).from_reader(line.trim().as_bytes());
+    reader.into_deserialize().next().and_then(Result::ok).unwrap_or_default()
 }
 
 /// The maximum length of a cell without quotes.

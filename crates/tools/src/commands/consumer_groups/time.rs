@@ -2,11 +2,6 @@
 
 use chrono::DateTime;
 
-const SECOND_MS: i64 = 1000;
-const MINUTE_MS: i64 = 60 * SECOND_MS;
-const HOUR_MS: i64 = 60 * MINUTE_MS;
-const DAY_MS: i64 = 24 * HOUR_MS;
-
 /// Parses `2026-11-27T08:30:00.000` with an optional time zone. The default is UTC. Returns milliseconds since 1970.
 ///
 /// # Errors
@@ -25,51 +20,7 @@ pub fn parse_datetime(text: &str) -> Result<i64, String> {
 /// # Errors
 /// A message about an invalid duration.
 pub fn parse_duration(text: &str) -> Result<i64, String> {
-    duration(text).ok_or_else(|| format!("`{text}` must have the format PnDTnHnMnS"))
-}
-
-fn duration(text: &str) -> Option<i64> {
-    let upper = text.to_ascii_uppercase();
-    let (sign, rest) = match upper.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, upper.strip_prefix('+').unwrap_or(&upper)),
-    };
-    let rest = rest.strip_prefix('P')?;
-    let (days, time) = match rest.split_once('T') {
-        Some((_, "")) => return None,
-        Some((days, time)) => (days, time),
-        None => (rest, ""),
-    };
-    if rest.is_empty() {
-        return None;
-    }
-    let days = sum(days, &[('D', DAY_MS)])?;
-    let time = sum(time, &[('H', HOUR_MS), ('M', MINUTE_MS), ('S', SECOND_MS)])?;
-    days.checked_add(time)?.checked_mul(sign)
-}
-
-/// Returns the sum of the numbers with these units. Each unit is optional, and their order is fixed.
-fn sum(mut text: &str, units: &[(char, i64)]) -> Option<i64> {
-    let mut sum = 0i64;
-    for (unit, unit_ms) in units {
-        if let Some((number, rest)) = text.split_once(*unit) {
-            sum = sum.checked_add(amount(number, *unit_ms)?)?;
-            text = rest;
-        }
-    }
-    text.is_empty().then_some(sum)
-}
-
-/// Parses a number of units. Only seconds can have a fraction.
-fn amount(number: &str, unit_ms: i64) -> Option<i64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let is_plain = fraction.len() <= 9 && fraction.bytes().all(|byte| byte.is_ascii_digit());
-    if !is_plain || (number.contains('.') && unit_ms != SECOND_MS) {
-        return None;
-    }
-    let millis: i64 = format!("{fraction:0<3}")[..3].parse().ok()?;
-    let whole_ms = whole.parse::<i64>().ok()?.checked_mul(unit_ms)?;
-    Some(if whole.starts_with('-') { whole_ms - millis } else { whole_ms + millis })
+    config::iso_duration_ms(text).ok_or_else(|| format!("`{text}` must have the format PnDTnHnMnS"))
 }
 
 #[cfg(test)]
@@ -91,23 +42,6 @@ mod tests {
     fn an_invalid_time_is_rejected() {
         for text in ["foo", "2026-11-27", "2026-13-27T00:00:00.000", "2026-11-27T25:00:00.000", "T", ""] {
             assert!(parse_datetime(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_duration_is_the_sum_of_its_parts() {
-        let ms = |text| parse_duration(text).unwrap();
-        assert_eq!(ms("PT1H"), HOUR_MS);
-        assert_eq!(ms("P1DT2H3M4.5S"), DAY_MS + 2 * HOUR_MS + 3 * MINUTE_MS + 4_500);
-        assert_eq!(ms("p2d"), 2 * DAY_MS);
-        assert_eq!(ms("-PT10M"), -10 * MINUTE_MS);
-        assert_eq!(ms("PT-0.25S"), -250);
-    }
-
-    #[test]
-    fn an_invalid_duration_is_rejected() {
-        for text in ["foo", "", "P", "PT", "P1DT", "PT1M1H", "PT1.5H", "1H", "PT9999999999999999H", "PTH", "P1M"] {
-            assert!(parse_duration(text).is_err(), "{text}");
         }
     }
 }

@@ -6,8 +6,14 @@ use std::path::Path;
 use config::{Properties, Scope};
 
 /// The keys, and the prefixes of keys, that are not in the table of settings.
-const OTHER_KEYS: [&str; 5] =
-    ["rsm.config.", "super.users", "allow.everyone.if.no.acl.found", "listener.name.", "config.providers."];
+const OTHER_KEYS: [&str; 6] = [
+    "rsm.config.",
+    config::CONSOLE_REGISTRY_PREFIX,
+    "super.users",
+    "allow.everyone.if.no.acl.found",
+    "listener.name.",
+    "config.providers.",
+];
 /// The images of Apache Kafka and Confluent expect stores and their passwords in this directory.
 const SECRETS: &str = "/etc/kafka/secrets";
 /// The variables that name a file in [`SECRETS`], and their settings. A password is the content of its file.

@@ -202,6 +202,15 @@ fn id_of(partition: &Partition) -> TopicPartition {
     (partition.topic_id, partition.log.id().partition)
 }
 
+/// The controller has checked the text, but older versions accepted durations that overflow.
+fn parse_offset_reset(text: &str) -> OffsetReset {
+    match text.strip_prefix("by_duration:") {
+        Some(duration) => OffsetReset::ByDuration(config::iso_duration_ms(duration).unwrap_or(i64::MAX)),
+        None if text == "earliest" => OffsetReset::Earliest,
+        None => OffsetReset::Latest,
+    }
+}
+
 /// Returns the current settings of a group: its own, or else the broker's defaults.
 pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
     let (defaults, published) = (&broker.node.config().share_groups, broker.node.published());
@@ -215,7 +224,7 @@ pub(crate) fn settings(broker: &Broker, group_id: &str) -> Settings {
         locks_max: own.get(SHARE_PARTITION_MAX_RECORD_LOCKS).unwrap_or(defaults.locks_max),
         allows_renewal: own.get(SHARE_RENEW_ACKNOWLEDGE_ENABLE).unwrap_or(allows_renewal),
         reads_committed: own.text(SHARE_ISOLATION_LEVEL).map_or(reads_committed, is_committed),
-        offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).and_then(OffsetReset::parse).unwrap_or(offset_reset),
+        offset_reset: own.text(SHARE_AUTO_OFFSET_RESET).map_or(offset_reset, parse_offset_reset),
         has_dead_letters: dead_letters::is_enabled(broker, group_id),
         orders_keys: own.text(YEOUL_SHARE_ORDER) == Some("key"),
     }

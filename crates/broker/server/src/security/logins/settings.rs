@@ -221,8 +221,7 @@ impl<'a> Settings<'a> {
         // Kafka takes the trust store for the provider from the options of the login module.
         let module = self.modules(BEARER_MODULE)?.into_iter().next();
         let option = |key: &str| Some(module.as_ref()?.text(key)?.to_owned());
-        let tls = url.is_https().then(|| tls::Connector::new(option)).transpose()?;
-        Ok(Location::Http(Box::new(Endpoint { tls, timeout: FETCH_TIMEOUT, ..Endpoint::new(url) })))
+        Ok(Location::Http(Box::new(Endpoint { timeout: FETCH_TIMEOUT, ..Endpoint::external(url, option)? })))
     }
 }
 

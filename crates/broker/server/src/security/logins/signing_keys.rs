@@ -30,9 +30,7 @@ impl Location {
                 let path = path.clone();
                 quorum::spawn_blocking(move || read_file(&path)).await.map_err(|error| error.to_string())?
             }
-            Location::Http(endpoint) => {
-                parse(&endpoint.get().await.and_then(Response::success).map_err(|error| error.to_string())?)
-            }
+            Location::Http(endpoint) => parse(&endpoint.get().await.and_then(Response::success).map_err(explain)?),
         }
     }
 }
@@ -43,6 +41,13 @@ impl fmt::Display for Location {
             Location::File(path) => path.display().fmt(formatter),
             Location::Http(endpoint) => endpoint.url.fmt(formatter),
         }
+    }
+}
+
+fn explain(error: std::io::Error) -> String {
+    match tls::Failure::of(&error) {
+        Some(why) => format!("{why}. For this endpoint, ssl.* settings are options of the listener's JAAS line"),
+        None => error.to_string(),
     }
 }
 
