@@ -49,7 +49,7 @@ pub fn compile(source: &Source) -> Compiled<Vec<Node>> {
     shorten_references(compiler.nodes)
 }
 
-fn all_files(source: &Source) -> Compiled<String> {
+pub fn all_files(source: &Source) -> Compiled<String> {
     let mut all = String::new();
     for (name, text) in [("", &source.text)].into_iter().chain(source.references.iter().map(|it| (&*it.0, &it.1))) {
         if text.len() > SCHEMA_BYTES_MAX {

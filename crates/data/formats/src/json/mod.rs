@@ -1,5 +1,6 @@
 //! JSON Schema, from draft 4 to 2020-12. A schema is a graph of nodes, in which a `$ref` is an edge.
 
+mod bundle;
 mod compatibility;
 mod compile;
 mod decode;
@@ -24,13 +25,15 @@ const ANY: Id = 0;
 const NEVER: Id = 1;
 const ROOT: Id = 2;
 
-/// The limits for a comparison or a validation. References can make both endless or exponential.
+/// The limits for a comparison. References can make it endless or exponential.
 const STEPS_MAX: usize = 2_000_000;
 const DEPTH_MAX: usize = 400;
 
 pub struct JsonSchema {
-    text: String,
+    source: Source,
     nodes: Vec<Node>,
+    /// Only producers need it.
+    validator: OnceLock<Result<jsonschema::Validator, String>>,
 }
 
 /// A schema with several kinds of keywords is an `allOf`, and a list of types is an `anyOf`, as in Confluent's verdicts.
@@ -96,7 +99,7 @@ impl Pattern {
 
 impl JsonSchema {
     pub fn parse(source: &Source) -> Result<JsonSchema, String> {
-        Ok(JsonSchema { nodes: compile::compile(source)?, text: source.text.clone() })
+        Ok(JsonSchema { nodes: compile::compile(source)?, source: source.clone(), validator: OnceLock::new() })
     }
 
     /// The compiler has shortened each chain of references to one step.
@@ -112,7 +115,7 @@ impl JsonSchema {
 impl Language for JsonSchema {
     fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
         let (mut text, mut identity, mut nodes) = (String::new(), String::new(), Vec::new());
-        let document = Document::parse_value(self.text.as_bytes(), &mut nodes)?;
+        let document = Document::parse_value(self.source.text.as_bytes(), &mut nodes)?;
         compact(&document, 0, normalize, &mut text);
         // Karapace sorts the keys of a schema before it stores it.
         compact(&document, 0, true, &mut identity);
@@ -133,7 +136,10 @@ impl Language for JsonSchema {
     }
 
     fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
-        validate::validate(self, Document::parse_value(json.as_bytes(), &mut Vec::new())?)?;
+        // The readers have limits for a value.
+        Document::parse_value(json.as_bytes(), &mut Vec::new())?;
+        let validator = self.validator.get_or_init(|| validate::build(&self.source));
+        validate::validate(validator.as_ref().map_err(String::clone)?, json)?;
         Ok(json.trim().into())
     }
 }

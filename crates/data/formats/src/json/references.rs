@@ -110,6 +110,22 @@ impl<'a> Files<'a> {
         })
     }
 
+    /// Returns the token that `#` means in an object.
+    pub fn root(&self, object: usize) -> Option<usize> {
+        self.scopes.get(&object).map(|scope| scope.root)
+    }
+
+    /// Replaces the target of a dynamic reference with the same anchor in the first of these roots that has it.
+    pub fn dynamic_target(&self, target: usize, reference: &str, roots: &[usize]) -> usize {
+        let anchor = reference.split_once('#').unwrap_or_default().1;
+        let is_anchor = |at: &usize| match anchor {
+            "" => self.member(*at, "$recursiveAnchor").is_some_and(|flag| self.json.token(flag).kind == Kind::True),
+            _ => self.text(*at, "$dynamicAnchor").as_deref() == Some(anchor),
+        };
+        let outermost = roots.iter().filter_map(|root| self.target(*root, &format!("#{anchor}"))).find(is_anchor);
+        outermost.filter(|_| is_anchor(&target)).unwrap_or(target)
+    }
+
     fn child(&self, at: usize, step: &str) -> Option<usize> {
         match (self.json.token(at).kind, step) {
             (Kind::Array, _) => self.json.elements(at).take(10_000).nth(step.parse().ok()?),

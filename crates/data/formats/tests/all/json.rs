@@ -123,3 +123,38 @@ fn exponential_and_endless_references_end() {
         assert_eq!(columns(&hostile, b"1"), "payload long");
     }
 }
+
+#[test]
+fn each_keyword_accepts_and_rejects_as_its_draft_says() {
+    let modern = |mut schema: Value| {
+        schema["$schema"] = "https://json-schema.org/draft/2020-12/schema".into();
+        schema
+    };
+    let list = json!({"$id": "list", "items": {"$dynamicRef": "#item"}, "$defs": {"any": {"$dynamicAnchor": "item"}}});
+    let numbers =
+        json!({"$ref": "list", "$defs": {"list": list, "item": {"$dynamicAnchor": "item", "type": "number"}}});
+    for (text, valid, invalid) in [
+        (json!({"enum": [{"rate": 20}]}), r#"{"rate": 20.0}"#, r#"{"rate": 21}"#),
+        (json!({"maxItems": 1, "additionalItems": false}), "[1]", "[1, 2]"),
+        (json!({"items": [true], "additionalItems": false}), "[1]", "[1, 2]"),
+        (json!({"not": {"contains": {"const": 2}}}), "[1]", "[1, 2]"),
+        (json!({"exclusiveMaximum": 1_u64 << 60}), "1152921504606846975", "1152921504606846976"),
+        (json!({"propertyNames": {"const": "a"}}), r#"{"a": 1}"#, r#"{"b": 1}"#),
+        (json!({"oneOf": [{"const": 1}, {"const": 1}, {"const": 2}]}), "2", "1"),
+        (json!({"pattern": "^(?!tmp-)", "format": "email"}), r#""a""#, r#""tmp-a""#),
+        (json!({"$ref": "http://json-schema.org/draft-07/schema#"}), "{}", r#"{"required": 1}"#),
+        (json!({"contains": true, "minContains": 2}), "[1]", "[]"),
+        (modern(json!({"contains": true, "minContains": 2})), "[1, 2]", "[1]"),
+        (modern(json!({"allOf": [{"prefixItems": [true]}], "unevaluatedItems": false})), "[1]", "[1, 2]"),
+        (modern(numbers), "[1]", "[null]"),
+        // The drafts forbid these schemas, but registries accept them.
+        (json!({"minimum": 1, "exclusiveMinimum": true, "$id": "my order", "examples": 1}), "2", "1"),
+        (json!({"$schema": "urn:own", "required": ["a", "a"]}), r#"{"a": 1}"#, "{}"),
+        (json!({"$ref": "#/$defs/List<주문>", "definitions": {"List<주문>": {"const": 1}}}), "1", "2"),
+        (json!({"$ref": "my id.json"}), "1", "null"),
+    ] {
+        let schema = parse(&text, &[("my id.json", json!({"type": "integer"}))]).unwrap();
+        assert_eq!(schema.encode(valid).err(), None, "{text}");
+        assert!(schema.encode(invalid).is_err(), "{text}");
+    }
+}

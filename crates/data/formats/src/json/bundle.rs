@@ -1,0 +1,138 @@
+//! Rewrites a schema and its references as one flat document of draft 2020-12, for the validator.
+//!
+//! `jsonschema` refuses many addresses and annotations that registries accept, and has no limit for its work. So the bundle has only
+//! the keywords that check something, its references are resolved, and each subschema starts with the keyword [`BUDGET`].
+
+use std::collections::BTreeSet;
+
+use columns::json::{Document, Kind};
+use indexmap::IndexSet;
+use serde_json::{Map, Value, json};
+
+use super::references::Files;
+
+/// Its value is the size of the subschema in bytes.
+pub const BUDGET: &str = "yeoul.budget";
+pub const TOO_COMPLEX: &str = "the schema is too complex to check this value";
+const SUBSCHEMAS_MAX: usize = 30_000;
+/// Dynamic references need a copy of a subschema for each scope.
+const BYTES_MAX: usize = 8 << 20;
+
+pub struct Bundle<'a> {
+    json: Document<'a>,
+    files: Files<'a>,
+    /// The token of each subschema, with its dynamic scope: the resources that lead to it, the outermost first.
+    subschemas: IndexSet<(usize, Vec<usize>)>,
+    /// The dynamic scope of the current subschema.
+    scope: Vec<usize>,
+    patterns: BTreeSet<String>,
+}
+
+impl Bundle<'_> {
+    /// Returns the document and its regular expressions. `json` has each file under its name.
+    pub fn of(json: Document) -> Result<(Value, BTreeSet<String>), String> {
+        let subschemas = json.members(0).take(1).map(|root| (root, Vec::new())).collect();
+        let mut bundle =
+            Bundle { json, files: Files::new(json)?, subschemas, scope: Vec::new(), patterns: BTreeSet::new() };
+        let is_dynamic = ["$dynamicRef", "$recursiveRef"].iter().any(|keyword| json.source(0).contains(keyword));
+        let (mut all, mut total_bytes) = (Vec::new(), 0);
+        while let Some((at, mut scope)) = bundle.subschemas.get_index(all.len()).cloned() {
+            let entered = bundle.files.root(at).filter(|root| is_dynamic && !scope.contains(root));
+            scope.extend(entered);
+            bundle.scope = scope;
+            let keywords = bundle.subschema(at)?;
+            let bytes = keywords.to_string().len();
+            total_bytes += bytes;
+            if bundle.subschemas.len() > SUBSCHEMAS_MAX
+                || total_bytes > BYTES_MAX
+                || bundle.scope.len() > registry::LEVELS_MAX
+            {
+                return Err(TOO_COMPLEX.to_owned());
+            }
+            all.push(json!({"if": {BUDGET: bytes}, "then": keywords, "else": false}));
+        }
+        Ok((json!({"$ref": "#/all/0", "all": all}), bundle.patterns))
+    }
+
+    fn subschema(&mut self, at: usize) -> Result<Value, String> {
+        let json = self.json;
+        if json.token(at).kind != Kind::Object {
+            return Ok(self.link(at));
+        }
+        // Older drafts ignore the keywords beside a `$ref`.
+        let has_only_ref = self.files.member(at, "$ref").is_some() && !self.files.is_modern(at);
+        let mut keywords = Map::new();
+        for value in json.members(at) {
+            let name = json.text(value - 1);
+            if name == "$ref" || !has_only_ref {
+                keywords.extend(self.keyword(at, &name, value)?);
+            }
+        }
+        self.patterns.extend(keywords.get("pattern").and_then(Value::as_str).map(str::to_owned));
+        self.patterns.extend(
+            keywords.get("patternProperties").and_then(Value::as_object).into_iter().flat_map(Map::keys).cloned(),
+        );
+        Ok(keywords.into())
+    }
+
+    /// Returns a keyword of the subschema `at` as draft 2020-12 writes it. `None` if it checks nothing.
+    #[rustfmt::skip]
+    fn keyword(&mut self, at: usize, name: &str, value: usize) -> Result<Option<(String, Value)>, String> {
+        let (json, is_modern) = (self.json, self.files.is_modern(at));
+        let is = |keyword: &str, kind: Kind| self.files.member(at, keyword).is_some_and(|at| json.token(at).kind == kind);
+        let copy = || serde_json::from_str::<Value>(json.source(value)).map_err(|error| format!("`{name}`: {error}"));
+        let (name, value) = match name {
+            "$dynamicRef" | "$recursiveRef" | "prefixItems" | "minContains" | "maxContains" | "dependentRequired"
+            | "dependentSchemas" | "unevaluatedItems" | "unevaluatedProperties" if !is_modern => return Ok(None),
+            "$ref" => (name, self.reference(at, &json.text(value), false)?),
+            "$dynamicRef" | "$recursiveRef" => ("$dynamicRef", self.reference(at, &json.text(value), true)?),
+            "items" if is(name, Kind::Array) => ("prefixItems", self.links(value)),
+            "additionalItems" if is("items", Kind::Array) => ("items", self.link(value)),
+            "items" | "contains" | "additionalProperties" | "propertyNames" | "unevaluatedItems" | "unevaluatedProperties"
+            | "not" | "if" | "then" | "else" => (name, self.link(value)),
+            "allOf" | "anyOf" | "oneOf" | "prefixItems" | "properties" | "patternProperties" | "dependencies"
+            | "dependentSchemas" => (name, self.links(value)),
+            // These keywords are flags in drafts 3 and 4.
+            "exclusiveMinimum" | "exclusiveMaximum" | "required" if is(name, Kind::True) || is(name, Kind::False) => return Ok(None),
+            "minimum" if is("exclusiveMinimum", Kind::True) => ("exclusiveMinimum", copy()?),
+            "maximum" if is("exclusiveMaximum", Kind::True) => ("exclusiveMaximum", copy()?),
+            // Only these formats give a column its type.
+            "format" if matches!(&*json.text(value), "date" | "date-time") => (name, copy()?),
+            "type" | "enum" | "const" | "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf"
+            | "minLength" | "maxLength" | "pattern" | "minItems" | "maxItems" | "uniqueItems" | "minContains" | "maxContains"
+            | "minProperties" | "maxProperties" | "required" | "dependentRequired" => (name, copy()?),
+            _ => return Ok(None),
+        };
+        Ok(Some((name.to_owned(), value)))
+    }
+
+    fn reference(&mut self, at: usize, address: &str, is_dynamic: bool) -> Result<Value, String> {
+        match self.files.target(at, address) {
+            Some(target) if is_dynamic => Ok(self.address(self.files.dynamic_target(target, address, &self.scope))),
+            Some(target) => Ok(self.address(target)),
+            // The library contains the schemas of the drafts.
+            None if address.contains("://json-schema.org/draft") => Ok(address.into()),
+            None => Err(format!("the schema's reference \"{address}\" has no target")),
+        }
+    }
+
+    fn address(&mut self, at: usize) -> Value {
+        format!("#/all/{}", self.subschemas.insert_full((at, self.scope.clone())).0).into()
+    }
+
+    fn link(&mut self, at: usize) -> Value {
+        match self.json.token(at).kind {
+            Kind::Object => json!({"$ref": self.address(at)}),
+            _ => serde_json::from_str(self.json.source(at)).unwrap_or_default(),
+        }
+    }
+
+    fn links(&mut self, at: usize) -> Value {
+        let json = self.json;
+        match json.token(at).kind {
+            Kind::Array => json.elements(at).map(|at| self.link(at)).collect(),
+            Kind::Object => json.members(at).map(|at| (json.text(at - 1).into_owned(), self.link(at))).collect(),
+            _ => Value::Null,
+        }
+    }
+}
