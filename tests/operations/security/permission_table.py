@@ -77,6 +77,7 @@ def erasure_probes(admin, topic_id):
     return [
         Probe("EraseRecords", "READ DELETE", (0,), erasure),
         Probe("ConfirmErasure", "BROKER", (0,), {"node_id": 99}),
+        Probe("ConfirmErasure", "COPY_SOURCE COPY_TARGET", (0,), {"node_id": -1, "copy_source": TOPIC, "copy_target": TOPIC}),
         Probe("ConfirmErasure", "TABLE", (0,), table),
         Probe("ConfirmErasure", "NEW_TABLE", (0,), {"node_id": -1, "new_table": TOPIC}),
         Probe("DescribeErasures", "TOPIC", (0,), {}, shows(bool)),

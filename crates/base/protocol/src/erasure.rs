@@ -1,7 +1,8 @@
 //! The special values and the limits of the messages in `schemas/erasure.txt`.
 
 use crate::messages::{
-    EraseRecordsRequest, ErasureEntry, ErasurePlace, ErasureRecord, MetadataRecord, RestoreTierRequest,
+    ConfirmErasureRequest, EraseRecordsRequest, ErasureEntry, ErasurePlace, ErasureRecord, MetadataRecord,
+    RestoreTierRequest,
 };
 use crate::records::UNSEEN;
 
@@ -17,6 +18,18 @@ impl EraseRecordsRequest {
     pub const ENTRIES_MAX: usize = 10_000;
     /// The limit for `reason`.
     pub const REASON_BYTES_MAX: usize = 1000;
+}
+
+impl ConfirmErasureRequest {
+    /// Returns the request that registers a copy from one topic to another. A client has the `node_id` -1.
+    pub fn of_copy(node_id: i32, source: &str, target: &str) -> ConfirmErasureRequest {
+        ConfirmErasureRequest { node_id, copy_source: source.into(), copy_target: target.into(), ..Default::default() }
+    }
+
+    /// Whether the request registers a copy, and does nothing else.
+    pub fn is_copy(&self) -> bool {
+        !self.copy_target.is_empty() && *self == Self::of_copy(self.node_id, &self.copy_source, &self.copy_target)
+    }
 }
 
 impl ErasurePlace {

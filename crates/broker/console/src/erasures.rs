@@ -71,7 +71,12 @@ fn list_page(cx: &Context, list: &ErasureList) -> Page {
                 td { a href=(urls::erasures().join(&receipt.id)) { (cx.time(receipt.requested_ms, Precision::Second)) } }
                 td.wrap { (name(&receipt.topic)) }
                 td.n.lo { (cx.count(receipt.records)) }
-                td { (state(cx, receipt.state)) }
+                td {
+                    (state(cx, receipt.state))
+                    @if !receipt.dead_letter_topics.is_empty() {
+                        p.warning.wrap { (t!(cx, "Copies can remain in {names}.", names = name(&receipt.dead_letter_topics.join(", ")))) }
+                    }
+                }
                 td.lo { (name(&receipt.principal)) }
                 td.lo.wrap { @if !receipt.reason.is_empty() { (name(&receipt.reason)) } }
             }

@@ -40,6 +40,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "완전 삭제 내역이 없습니다. 삭제하려면 메시지를 열고 **메시지 완전 삭제**를 선택하세요.",
     ),
     ("The cluster keeps a receipt for 30 days after the completion.", "삭제 증빙은 완료 후 30일 동안 보관됩니다."),
+    ("Copies can remain in {names}.", "{names}에 사본이 남아 있을 수 있습니다."),
     ("complete", "완료"),
     ("erased", "삭제됨"),
     ("not checked", "확인하지 못함"),
@@ -70,6 +71,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     (
         "Backups and snapshots of disks, directories that were removed from log.dirs, and old versions in an object store.",
         "백업과 디스크 스냅샷, log.dirs에서 뺀 디렉터리, 오브젝트 스토리지에 남은 이전 버전.",
+    ),
+    (
+        "Skipped records and dead letters, which remain in the listed dead letter topics until you erase them there.",
+        "건너뛴 레코드와 데드 레터. 위에 나온 데드 레터 토픽에서 따로 삭제하기 전에는 그대로 남습니다.",
     ),
     ("Free blocks of file systems.", "파일 시스템의 해제된 블록."),
     (

@@ -10,6 +10,7 @@
 mod connect;
 mod debezium;
 pub mod json;
+pub mod key;
 mod layout;
 mod names;
 mod number;

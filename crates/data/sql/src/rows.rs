@@ -190,9 +190,8 @@ impl Rows {
         if (0..=TIMESTAMP_MS_MAX).contains(&record.timestamp) {
             write!(lines, ",\"_timestamp\":{}", record.timestamp)?;
         }
-        let unwrapped = key.map(Some).or_else(|| self.reader.unwrap_key(record.key?, &self.profile));
-        if let Some(key) = unwrapped.as_ref().map_or(record.key, |payload| payload.as_ref().map(String::as_bytes)) {
-            self.keys = self.keys.max(write_bytes("_key", key, lines)?);
+        if let Some(key) = record.key.and_then(|bytes| self.reader.key_text(bytes, key, &self.profile)) {
+            self.keys = self.keys.max(write_bytes("_key", &key, lines)?);
         }
         self.write_headers(record.headers, lines)?;
         if let Some(object) = object {

@@ -58,6 +58,8 @@ fn accept(
         return check_repetition(&known.request, request).map(|()| Decision::unchanged(acceptance(context, request)));
     }
     check_form(request)?;
+    let dead_letter_topics = crate::copies::remaining_copies(image, request);
+    let request = &EraseRecordsRequest { dead_letter_topics, ..request.clone() };
     let topic = find_topic(image, request)?;
     request.entries.iter().try_for_each(|entry| check_entry(topic, entry))?;
     check_nodes(image, context.config)?;
@@ -85,7 +87,7 @@ pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<M
         has_all_groups,
         passed_groups: old.passed_groups.clone(),
         dead_letter_topics: old.dead_letter_topics.clone(),
-        validate_only: false,
+        ..Default::default()
     };
     let restored = context.image.tiers.id().map(crate::restored_generation);
     if context.image.erasures.get(erasure_id).is_none() && context.image.tiers.generation(topic_id) != restored {

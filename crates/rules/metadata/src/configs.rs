@@ -13,6 +13,8 @@ pub struct ResourceType(pub i8);
 impl ResourceType {
     /// The lake's table of a topic. Apache Kafka calls this type `UNKNOWN` and ignores it, and no request for settings accepts it.
     pub const TABLE: ResourceType = ResourceType(0);
+    /// A topic with copies from other topics, by its id. Apache Kafka and requests treat it like [`ResourceType::TABLE`].
+    pub const COPY: ResourceType = ResourceType(-1);
     /// A topic.
     pub const TOPIC: ResourceType = ResourceType(2);
     /// A broker, or the default of all brokers if the name is empty.

@@ -13,6 +13,8 @@ use super::progress;
 pub const EXIT_USAGE: u8 = 2;
 /// The exit code for all other failures. Commands that replace a Kafka tool also return it for invalid arguments.
 pub const EXIT_FAILURE: u8 = 1;
+/// The exit code for a selection without records.
+const EXIT_NO_MATCH: u8 = 3;
 
 /// The reason why a command failed.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,6 +25,8 @@ pub enum Failure {
     Failed(String),
     /// The command has already printed the error.
     Reported,
+    /// No record matches, and the command has said so.
+    NoMatch,
     /// A signal stopped the command, and the command has cleaned up. Contains the exit code for that signal.
     Interrupted(u8),
     /// The reader closed the output, for example `head`. This is not an error.
@@ -39,7 +43,7 @@ impl Failure {
     pub fn into_reason(self) -> String {
         match self {
             Failure::Usage(reason) | Failure::Failed(reason) => reason,
-            Failure::Reported | Failure::Interrupted(_) | Failure::ClosedPipe => String::new(),
+            Failure::Reported | Failure::NoMatch | Failure::Interrupted(_) | Failure::ClosedPipe => String::new(),
         }
     }
 
@@ -55,6 +59,7 @@ impl Failure {
                 ExitCode::from(EXIT_FAILURE)
             }
             Failure::Reported => ExitCode::from(EXIT_FAILURE),
+            Failure::NoMatch => ExitCode::from(EXIT_NO_MATCH),
             Failure::Interrupted(code) => ExitCode::from(code),
             Failure::ClosedPipe => ExitCode::SUCCESS,
         }

@@ -27,15 +27,16 @@ use yeoul_tools::terminal::failure::{Failure, say};
 use yeoul_tools::terminal::progress::waiting;
 use yeoul_tools::terminal::table::{Form, Output};
 
-use self::key::Key;
 use self::offsets_file::Offsets;
 use self::requests::Client;
+use self::selecting::{Found, Unsearched};
 
 /// After this time, the erasure starts without the names of the groups.
 const GROUPS_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXAMPLES: &str = "\
   yeoul erase --topic orders --partition 0 --offset 42
+  yeoul erase --all-topics --key customer-7
   yeoul erase --topic orders --key customer-7 --reason 'ticket 1234' --execute --wait
   yeoul sql --all --output csv 'select _partition, _offset, _timestamp from orders where customer = 7' > rows.csv
   yeoul erase --topic orders --offsets rows.csv
@@ -43,25 +44,29 @@ const EXAMPLES: &str = "\
   yeoul erase --status 4L6g3nShT-eMCtK--X86sw";
 
 /// Erases single records from all replicas and from the topic's table. All other records keep their offsets. Without --execute, it only
-/// shows the selected records. Needs Yeoul brokers, and Read and Delete on the topic.
+/// shows the selected records. Needs Yeoul brokers, and Read and Delete on the topic. Exits with 3 if no record matches.
 #[derive(Debug, clap::Args)]
 #[command(help_template = HELP, before_help = EXAMPLES)]
 #[command(group(ArgGroup::new("action").required(true).args(["offset", "key", "key_hex", "offsets", "list", "status"])))]
+#[command(group(ArgGroup::new("topics").args(["topic", "all_topics"])))]
 pub struct EraseArgs {
     /// The topic of the records
     #[arg(long, conflicts_with = "status")]
     topic: Option<String>,
+    /// Search all topics for the key. Exits with 1 if it cannot search one of them
+    #[arg(long, conflicts_with_all = ["partition", "offset", "offsets", "list", "status"])]
+    all_topics: bool,
     /// The partition for --offset
     #[arg(long, conflicts_with_all = ["key", "key_hex", "offsets", "list", "status"])]
     partition: Option<i32>,
     /// Select the record at this offset
     #[arg(long, requires_all = ["topic", "partition"], allow_negative_numbers = true)]
     offset: Option<i64>,
-    /// Select all records with this key. For a key with a schema, give its _key from `yeoul sql`. Reads all partitions
-    #[arg(long, requires = "topic", allow_negative_numbers = true)]
+    /// Select all records with this key, as `yeoul sql`, `yeoul consume` or the console shows it. Reads all partitions
+    #[arg(long, requires = "topics", allow_negative_numbers = true)]
     key: Option<String>,
     /// Like --key, for a binary key in hexadecimal digits
-    #[arg(long, value_name = "HEX", requires = "topic", value_parser = hex)]
+    #[arg(long, value_name = "HEX", requires = "topics", value_parser = hex)]
     key_hex: Option<Bytes>,
     /// Select the records in a file, or on standard input with `-`. It is the CSV of `yeoul sql` with the columns _partition, _offset and
     /// _timestamp, or has lines `partition,offset` or `topic,partition,offset`
@@ -100,6 +105,12 @@ pub struct EraseArgs {
     brokers: Brokers,
 }
 
+impl EraseArgs {
+    fn is_by_key(&self) -> bool {
+        self.key.is_some() || self.key_hex.is_some()
+    }
+}
+
 /// An erasure that this call has requested, or an earlier one that can have the wanted records.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -109,6 +120,7 @@ struct Erasure {
     topic: String,
     state: State,
     records: usize,
+    dead_letter_topics: Vec<String>,
     is_earlier: bool,
 }
 
@@ -157,9 +169,8 @@ async fn status(args: &EraseArgs, client: &mut Client, id: Uuid) -> Result<(), F
 }
 
 async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Result<(), Failure> {
-    let mut key = Key::of(args, &client.registry);
-    let is_by_key = key.is_some();
-    let (selections, mut erasures) = selecting::select(client, offsets, key.as_mut()).await.map_err(rejected)?;
+    let Found { selections, earlier: mut erasures, mut notices, unsearched } =
+        selecting::select(client, args, offsets).await.map_err(rejected)?;
     if let Some(reason) = selections.iter().find_map(text::other_record).filter(|_| !args.reused_offsets) {
         return Err(rejected(Failure::Failed(reason)));
     }
@@ -169,13 +180,14 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
         .unwrap_or_default();
     let (reason, random) = (args.reason.as_deref().unwrap_or_default(), Host::real().random);
     let split = |selection: &Selection| selection.requests(reason, &readers, || random_uuid(&*random));
-    let requests: Vec<EraseRecordsRequest> = selections.iter().flat_map(split).collect();
+    let mut requests: Vec<EraseRecordsRequest> = selections.iter().flat_map(split).collect();
+    // The copies come first, so that a failure leaves no receipt that wrongly omits them.
+    requests.sort_by_key(|request| request.covered_topics.len());
     let raises_feature = client.validate(&requests).await.map_err(rejected)?;
 
     let (is_text, flags) = (args.form.output == Output::Text, client.flags.clone());
     let show = |line: &str| if is_text { print(line) } else { Ok(()) };
-    let notices = selections.iter().flat_map(|selection| text::notices(selection, &readers, is_by_key));
-    let notices = Vec::from_iter(key.iter().flat_map(Key::warnings).chain(notices));
+    notices.extend(selections.iter().flat_map(|selection| text::notices(selection, &readers, args.is_by_key())));
     // The output of --execute often ends in a ticket or a log, which must not become a new copy.
     let (records, table) = text::selected(&selections, !args.execute);
     show(&text::preview(records, &table, &notices))?;
@@ -192,17 +204,29 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
         for erasure in &mut erasures {
             let receipt = client.wait(erasure.id).await?;
             erasure.state = receipt.state;
-            show(&text::progress(&receipt))?;
+            show(&text::progress(&receipt, true))?;
         }
     }
     if !is_text {
         notices.iter().filter(|it| it.starts_with(text::WARNING)).for_each(|it| say(format_args!("{it}")));
         print(json!({
             "executed": args.execute, "records": records, "selected": table, "notices": notices,
-            "raisedFeature": raised_feature, "erasures": erasures,
+            "raisedFeature": raised_feature, "erasures": erasures, "unsearched": unsearched,
         }))?;
     }
-    outcome
+    outcome?;
+    check_searched(&unsearched)?;
+    // Only offsets prove that an earlier erasure has the wanted records.
+    let is_repetition = !args.is_by_key() && !erasures.is_empty();
+    if records > 0 || is_repetition { Ok(()) } else { Err(Failure::NoMatch) }
+}
+
+fn check_searched(unsearched: &[Unsearched]) -> Result<(), Failure> {
+    if unsearched.is_empty() {
+        return Ok(());
+    }
+    let reasons = String::from_iter(unsearched.iter().map(|it| format!("\n  {}", it.reason)));
+    Err(Failure::Failed(format!("The search is incomplete, so records of the key can remain:{reasons}")))
 }
 
 /// Ignores a closed pipe. Otherwise `yeoul erase --execute | head` would exit with 0 before it has sent the requests.

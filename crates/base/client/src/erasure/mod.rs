@@ -5,8 +5,9 @@
 //! 3. [`Selection::requests`] returns the EraseRecords requests.
 //! 4. A [`Receipt`] presents the answer of DescribeErasures.
 //!
-//! The caller sends all requests, because the console has no connections.
+//! The caller sends these requests, because the console has no connections.
 
+mod copies;
 mod readers;
 mod receipt;
 mod scan;

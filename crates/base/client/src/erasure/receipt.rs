@@ -18,6 +18,8 @@ const FIELD_NAMES: &str = "The names of JSON fields, which remain in the schema 
 const NO_TABLE: &str = "A table of this topic, because no lake has registered one.";
 const UNKNOWN_GROUPS: &str =
     "Further groups and dead letter topics: a permission or a coordinator was missing, or the list was too long.";
+const COPIES: &str =
+    "Skipped records and dead letters, which remain in the listed dead letter topics until you erase them there.";
 const UNCHECKED_DISKS: &str = "The places that are not checked: unregistered nodes, or a skipped table.";
 const OLD_VERSIONS: &str =
     "Old versions of the tier's objects, which this bucket keeps. Delete them with a lifecycle rule.";
@@ -75,7 +77,7 @@ pub struct Receipt {
     pub places: Vec<Place>,
     /// The groups that had passed a record at the request.
     pub passed_groups: Vec<String>,
-    /// The dead letter topics of the topic's share groups at the request.
+    /// The topics that can keep Yeoul's own copies: dead letters, skipped records, and their copies.
     pub dead_letter_topics: Vec<String>,
     /// If false, these two lists can lack names.
     pub has_all_groups: bool,
@@ -123,6 +125,7 @@ impl Receipt {
         let places: Vec<Place> = erasure.places.iter().map(|it| place(it, flags)).collect();
         let limits = [
             Some(if places.iter().any(|place| place.kind == "table") { FIELD_NAMES } else { NO_TABLE }),
+            (!request.dead_letter_topics.is_empty()).then_some(COPIES),
             (!request.has_all_groups).then_some(UNKNOWN_GROUPS),
             places.iter().any(|place| place.state == State::NotChecked).then_some(UNCHECKED_DISKS),
             places.iter().any(|place| !place.strays.is_empty()).then_some(STRAYS),

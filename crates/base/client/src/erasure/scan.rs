@@ -28,8 +28,8 @@ pub enum Wanted {
     Offsets(BTreeSet<(i64, Option<i64>)>),
     /// All records with a key.
     Key {
-        /// The key.
-        key: Bytes,
+        /// The bytes of each encoding of the key.
+        encodings: BTreeSet<Bytes>,
         /// The current leader epoch of the partition.
         leader_epoch: i32,
     },
@@ -154,7 +154,9 @@ impl Scan {
     fn wants(&mut self, header: &BatchHeader, record: &Record, selection: &mut Selection) -> Result<bool, Refusal> {
         self.records_read += 1;
         let offsets = match &mut self.wanted {
-            Wanted::Key { key, .. } => return Ok(!header.is_control() && record.key.as_ref() == Some(key)),
+            Wanted::Key { encodings, .. } => {
+                return Ok(!header.is_control() && record.key.as_ref().is_some_and(|key| encodings.contains(key)));
+            }
             Wanted::Offsets(offsets) => offsets,
         };
         let mut is_wanted = false;
@@ -181,13 +183,15 @@ impl Scan {
             Wanted::Offsets(rest) => {
                 rest.iter().for_each(|&(offset, time)| selection.add_absent(partition, offset, time, Kind::NotInLog))
             }
-            Wanted::Key { key, leader_epoch } => {
+            Wanted::Key { encodings, leader_epoch } => {
                 // The topic may have been compacted in the past. Without these signs, a gap is only an earlier erasure.
                 let has_key = selection.records.last().is_some_and(|last| last.entry.partition == partition);
                 let gaps_matter = selection.is_compacted || selection.has_table || has_key;
                 let unseen_end = if gaps_matter && self.records_read < end.saturating_sub(start) { end } else { start };
                 if unseen_end > 0 {
-                    selection.add_unseen(partition, unseen_end - 1, *leader_epoch, key);
+                    encodings
+                        .iter()
+                        .for_each(|key| selection.add_unseen(partition, unseen_end - 1, *leader_epoch, key));
                 }
             }
         }

@@ -100,6 +100,10 @@ pub struct Selection {
     pub missing: Vec<(i32, i64)>,
     /// The partitions in which a search for a key can miss records, because a replica is out of sync.
     pub under_replicated: Vec<i32>,
+    /// The topics into which Yeoul has copied records of this topic, as the controller has named them.
+    pub copy_topics: Vec<String>,
+    /// The topics with copies in which the same command erases. The receipt omits them.
+    pub covered_topics: Vec<String>,
     table_key: TableKey,
 }
 
@@ -114,6 +118,8 @@ impl Selection {
             records: Vec::new(),
             missing: Vec::new(),
             under_replicated: Vec::new(),
+            copy_topics: Vec::new(),
+            covered_topics: Vec::new(),
             table_key,
         }
     }
@@ -140,8 +146,10 @@ impl Selection {
         // After an aborted record, the older value is still current.
         let key = record.key.as_deref().filter(|_| self.is_compacted && kind != Kind::Aborted);
         let entry = ErasureEntry { partition, offset, leader_epoch, timestamp, ..self.hashes(key) };
+        let table_key = self.table_key;
+        let shown = |key: &[u8]| cut(table_key(key).as_deref().map_or(key, str::as_bytes));
         let excerpt =
-            || Box::new(Excerpt { key: record.key.as_deref().map(cut), value: record.value.as_deref().map(cut) });
+            || Box::new(Excerpt { key: record.key.as_deref().map(shown), value: record.value.as_deref().map(cut) });
         self.records.push(Selected { entry, kind, excerpt: (self.records.len() < EXCERPTS_MAX).then(excerpt) });
         Ok(())
     }
@@ -181,6 +189,13 @@ impl Selection {
         self.records.len() + self.missing.len() < before
     }
 
+    /// Returns the topics that can keep copies of the records, sorted by name.
+    pub fn remaining_copies(&self, readers: &Readers) -> Vec<String> {
+        let mut topics = BTreeSet::from_iter(readers.dead_letter_topics(&self.topic));
+        topics.extend(self.copy_topics.iter().cloned());
+        topics.into_iter().filter(|topic| !self.covered_topics.contains(topic)).collect()
+    }
+
     /// Returns a request for each 10,000 entries.
     pub fn requests(
         &self,
@@ -195,9 +210,10 @@ impl Selection {
             reason: reason.to_owned(),
             entries: records.iter().map(|selected| selected.entry.clone()).collect(),
             passed_groups: readers.past(&self.topic, records),
-            dead_letter_topics: readers.dead_letter_topics(&self.topic),
+            dead_letter_topics: self.remaining_copies(readers),
+            covered_topics: self.covered_topics.clone(),
             has_all_groups: readers.is_complete,
-            validate_only: false,
+            ..Default::default()
         };
         self.records.chunks(EraseRecordsRequest::ENTRIES_MAX).map(request).collect()
     }

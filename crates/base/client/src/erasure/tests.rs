@@ -79,7 +79,7 @@ fn offsets(offsets: &[i64]) -> Wanted {
 }
 
 fn key(key: &'static str) -> Wanted {
-    Wanted::Key { key: key.into(), leader_epoch: 4 }
+    Wanted::Key { encodings: [key.into()].into(), leader_epoch: 4 }
 }
 
 /// Returns the offset and the kind of each entry, and whether it has a hash.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use config::CONSOLE_REGISTRY_PREFIX;
 use config::keys::broker::YEOUL_CONSOLE_REGISTRY_URL;
 use formats::remote::{self, Client, Proxy};
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 
 use crate::prelude::*;
 
@@ -66,11 +66,6 @@ impl Registry {
 
     pub(super) fn until(cx: &Context, deadline: Instant) -> Registry {
         Registry { cx: cx.clone(), deadline, outage: OnceLock::new() }
-    }
-
-    /// Whether the keys of the topic in the address have a subject.
-    pub async fn has_key_subject(&self) -> bool {
-        matches!(self.find::<IgnoredAny>(versions_of(&format!("{}-key", self.cx.name()))).await, Ok(Some(_)))
     }
 
     /// Returns `None` if the registry lacks it. The caller must check [`may_describe`] for subjects.

@@ -103,6 +103,7 @@ async fn plan(mut cx: Context, Query { partition, offset }: Query) -> Result<Era
     let facts = validate(&cx, &topic).await?;
     let mut selection =
         Selection::new(&topic.name, topic.id, facts.is_compacted, facts.has_table, columns::unwrapped_key);
+    selection.copy_topics = facts.copy_topics;
     let read = |encoding| read_one(&cx, topic.clone(), partition, offset, SHOWN_BYTES_MAX, encoding);
     let message = read(Encoding::Stored).await?;
     let command = Command::new(&cx, "erase").option("--topic", cx.name()).option("--partition", partition);

@@ -231,10 +231,6 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Search older messages", "이전 메시지 검색"),
     ("Search newer messages", "다음 메시지 검색"),
     (
-        "The search covered partition {partition}, which Kafka's default partitioner chooses for this key. Other producers can choose another partition. [Search all partitions](url)",
-        "Kafka 기본 파티셔너가 이 키에 배정하는 {partition}번 파티션만 검색했습니다. 프로듀서에 따라 다른 파티션을 쓸 수도 있습니다. [모든 파티션 검색](url)",
-    ),
-    (
         "Searched {n} messages, back to {time}. {found} found.",
         "{time}까지 거슬러 올라가며 메시지 {n}개를 검색해 {found}개를 찾았습니다.",
     ),

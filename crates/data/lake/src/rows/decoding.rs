@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
 use columns::{Parsed, Profile, Reader};
 use formats::Schema;
 use formats::decoder::{Frame, Part};
@@ -32,12 +31,9 @@ impl Row {
     }
 
     /// Returns `None` for a key without a schema.
-    pub(super) fn decoded_key(&self, reader: &mut Reader) -> Result<Option<Bytes>, Rejection> {
+    pub(super) fn decoded_key(&self, reader: &mut Reader) -> Result<Option<String>, Rejection> {
         let Some((schema, frame)) = self.typed(Part::Key) else { return Ok(None) };
-        reader
-            .typed_key(schema, &frame.payload)
-            .map(|key| Some(key.into()))
-            .map_err(|why| mismatch(Part::Key, &frame, &why))
+        reader.typed_key(schema, &frame.payload).map(Some).map_err(|why| mismatch(Part::Key, &frame, &why))
     }
 
     /// Parses the value, and adds it to the profile. `None` for a tombstone.

@@ -1,9 +1,11 @@
 //! Finds the rows of erased records, in memory and in data files.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
-use columns::{MILLIS, Profile};
+use columns::key::wildcard;
+use columns::{MILLIS, Profile, Reader};
 use parquet::errors::Result;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use protocol::Uuid;
@@ -34,11 +36,25 @@ impl Erasure {
             .iter()
             .any(|(at, erased)| starts.get(at).is_some_and(|start| erased.overlaps(*start..i64::MAX)))
     }
+}
 
-    /// The row must be from the topic with the erasure's topic id.
-    pub fn names(&self, Row { partition, epoch, record, .. }: &Row) -> bool {
-        let erased = self.by_partition.get(partition);
-        erased.is_some_and(|it| it.contains(record.offset, Some(*epoch), record.timestamp, record.key.as_deref()))
+impl Row {
+    /// The row must be from the topic with the topic id of the erasures.
+    pub fn is_erased_by(&self, erasures: &[&Erasure]) -> bool {
+        let Row { partition, epoch, record, .. } = self;
+        let wildcard = LazyCell::new(|| self.wildcard());
+        let of_partition = erasures.iter().filter_map(|it| it.by_partition.get(partition));
+        of_partition.filter(|it| it.next_from(record.offset) == Some(record.offset)).any(|erased| {
+            let contains = |key: Option<&[u8]>| erased.contains(record.offset, Some(*epoch), record.timestamp, key);
+            contains(record.key.as_deref()) || contains(wildcard.as_deref())
+        })
+    }
+
+    fn wildcard(&self) -> Option<Vec<u8>> {
+        let key = self.record.key.as_deref()?;
+        let mut reader = Reader::default();
+        let decoded = self.decoded_key(&mut reader).ok().flatten();
+        Some(wildcard(&reader.normal_key(decoded.as_deref().map_or(key, str::as_bytes))))
     }
 }
 
@@ -91,15 +107,24 @@ impl ErasedRows {
     /// Returns for each row of a file whether it stays.
     pub fn kept(&self, file: &Bytes) -> Result<Vec<bool>> {
         let (reader, mut kept) = (SerializedFileReader::new(file.clone())?, Vec::new());
+        let mut keys = Reader::default();
         for index in 0..reader.num_row_groups() {
             let source = Source::new(reader.get_row_group(index)?)?;
             let rows = source.row_ids()?.into_iter().zip(source.texts(id::KEY)?).zip(source.key_bytes()?);
-            kept.extend(rows.map(|((row, key), bytes)| !self.contains(row, key.as_deref(), bytes.as_deref())));
+            kept.extend(
+                rows.map(|((row, key), bytes)| !self.contains(row, key.as_deref(), bytes.as_deref(), &mut keys)),
+            );
         }
         Ok(kept)
     }
 
-    fn contains(&self, row @ (offset, partition, timestamp): RowId, key: Option<&str>, bytes: Option<&[u8]>) -> bool {
+    fn contains(
+        &self,
+        row @ (offset, partition, timestamp): RowId,
+        key: Option<&str>,
+        bytes: Option<&[u8]>,
+        keys: &mut Reader,
+    ) -> bool {
         let is_erased = |key: &[u8]| {
             let found =
                 self.history_ends.keys().filter_map(|salt| self.histories.get(&(partition, key_hash(*salt, key))));
@@ -107,6 +132,8 @@ impl ErasedRows {
         };
         self.named.contains(&row)
             || bytes.is_some_and(is_erased)
+            || key
+                .is_some_and(|key| !self.histories.is_empty() && is_erased(&wildcard(&keys.normal_key(key.as_bytes()))))
             || key.is_some_and(|key| is_erased(key.as_bytes()) || unescape(key).is_some_and(|key| is_erased(&key)))
     }
 }

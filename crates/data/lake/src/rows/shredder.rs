@@ -1,6 +1,6 @@
 //! Distributes the fields of records to the columns of a schema.
 
-use std::fmt::Write;
+use std::borrow::Cow;
 
 use bytes::Bytes;
 use columns::{Cell, Layout, MILLIS, Profile, Reader};
@@ -85,13 +85,12 @@ impl<'a> Shredder<'a> {
     fn key(&mut self, row: &Row, profile: &Profile) -> Result<Option<Bytes>, Rejection> {
         // The error table also decodes keys, so that an erasure finds its rows by the same text.
         let decoded = row.decoded_key(&mut self.reader);
-        if let Some(key) = if self.is_error_table { decoded.unwrap_or(None) } else { decoded? } {
-            self.decoded_bytes += key.len();
-            return Ok(Some(key));
-        }
-        Ok(row.record.key.as_ref().and_then(|key| match self.reader.unwrap_key(key, profile) {
-            Some(payload) => payload.map(Bytes::from),
-            None => Some(text(key)),
+        let decoded = if self.is_error_table { decoded.unwrap_or(None) } else { decoded? };
+        self.decoded_bytes += decoded.as_ref().map_or(0, String::len);
+        let Some(key) = &row.record.key else { return Ok(None) };
+        Ok(self.reader.key_text(key, decoded, profile).map(|shown| match shown {
+            Cow::Owned(shown) => shown.into(),
+            Cow::Borrowed(_) => text(key),
         }))
     }
 
@@ -174,29 +173,15 @@ fn add_headers(headers: &[Header], columns: &mut [Column]) {
     }
 }
 
-/// Returns UTF-8 unchanged. In other bytes, it writes backslashes and all bytes except printable ASCII as `\xNN`, as DuckDB does.
+/// Returns UTF-8 unchanged. It escapes other bytes.
 fn text(bytes: &Bytes) -> Bytes {
     if std::str::from_utf8(bytes).is_ok() {
         return bytes.clone();
     }
-    let mut escaped = String::new();
-    for &byte in bytes {
-        match byte {
-            b' '..=b'~' if byte != b'\\' => escaped.push(byte.into()),
-            _ => write!(escaped, "\\x{byte:02X}").expect("writing to a string cannot fail"),
-        }
-    }
-    escaped.into()
+    columns::key::escape(bytes).into()
 }
 
 /// Returns the bytes that [`text`] escapes to this text, if there are any.
 pub fn unescape(escaped: &str) -> Option<Bytes> {
-    let (start, rest) = escaped.split_once("\\x")?;
-    let mut bytes = Vec::from(start);
-    for part in rest.split("\\x") {
-        let (digits, plain) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend(plain.bytes());
-    }
-    Some(bytes.into()).filter(|bytes| text(bytes) == escaped)
+    columns::key::unescape(escaped).map(Bytes::from).filter(|bytes| text(bytes) == escaped)
 }

@@ -58,6 +58,20 @@ fn erase(cluster: &mut TestCluster, request: &EraseRecordsRequest) -> EraseRecor
     cluster.run(|context| erase_records(context, request, "User:alice", 0))
 }
 
+#[test]
+fn a_receipt_names_the_copies_of_copies_unless_they_are_deleted_or_covered() {
+    let cluster = &mut cluster();
+    for (id, (source, target)) in (10..).zip([("t", "deleted"), ("deleted", "second"), ("t", "covered")]) {
+        cluster.apply(&[TopicRecord { name: target.into(), topic_id: Uuid([id; 16]) }.into()]);
+        let copy = ConfirmErasureRequest::of_copy(-1, source, target);
+        assert_eq!(cluster.run(|context| register_copy(context.image, context.config, &copy)).error_code, 0);
+    }
+    cluster.apply(&[RemoveTopicRecord { topic_id: Uuid([10; 16]) }.into()]);
+    erase(cluster, &EraseRecordsRequest { covered_topics: vec!["covered".into()], ..request() });
+    assert_eq!(cluster.image.erasures.get(ID).unwrap().request.dead_letter_topics, ["second"]);
+    assert!(copy_topics(&cluster.image, "second").is_empty());
+}
+
 fn confirmation(node_id: i32, obstacle: &str) -> ConfirmErasureRequest {
     ConfirmErasureRequest {
         erasure_ids: vec![ID, ID],

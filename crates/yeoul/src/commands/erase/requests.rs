@@ -22,6 +22,8 @@ pub const POLL: Duration = Duration::from_millis(100);
 const SHORT_POLL: Duration = Duration::from_millis(10);
 /// The time limit for an answer that the erasure does not need.
 const PATIENCE: Duration = Duration::from_secs(3);
+/// A healthy lake reports within this time. Until then, `--wait` does not advise deleting its table.
+const LAKE_PATIENCE: Duration = Duration::from_secs(30);
 /// The last version of OffsetFetch that names topics.
 const OFFSET_FETCH_VERSION: i16 = 9;
 
@@ -127,7 +129,14 @@ impl Client {
                 Failure::Failed(format!("{reason}\nThe controller has confirmed {index} of {count} requests. Repeat the command for the rest."))
             })?;
             let records = ErasureEntry::record_count(&request.entries);
-            erasures.push(Erasure { id, topic, state: State::Pending, records, is_earlier: false });
+            erasures.push(Erasure {
+                id,
+                topic,
+                state: State::Pending,
+                records,
+                dead_letter_topics: request.dead_letter_topics.clone(),
+                is_earlier: false,
+            });
         }
         // Brokers apply the metadata log in order, so the last erasure stands for all.
         if let Some(last) = requests.last() {
@@ -194,11 +203,12 @@ impl Client {
     /// Prints each change until the erasure is complete. An outage of any length does not end the wait.
     pub async fn wait(&mut self, id: Uuid) -> Result<Receipt, Failure> {
         let (mut shown, mut known_at) = (String::new(), Instant::now());
+        let started = Instant::now();
         loop {
             match self.receipts(id, false).await.map(|mut receipts| receipts.pop()) {
                 Ok(Some(receipt)) if receipt.state == State::Complete => return Ok(receipt),
                 Ok(Some(receipt)) => {
-                    let progress = text::progress(&receipt);
+                    let progress = text::progress(&receipt, started.elapsed() >= LAKE_PATIENCE);
                     if progress != shown {
                         say(format_args!("{progress}"));
                     }

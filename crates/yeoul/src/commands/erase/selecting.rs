@@ -1,18 +1,19 @@
 //! Reads the records that the flags select.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fs::File;
 use std::io::{self, BufReader};
 use std::path::Path;
 
-use bytes::Bytes;
 use client::erasure::{Kind, RECORDS_MAX, Receipt, Refusal, Scan, Selection, Wanted};
 use client::{ClientError, Cluster, OffsetSpec};
 use host::Host;
 use protocol::messages::{EraseRecordsRequest, FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Uuid};
+use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use yeoul_tools::java::uuid::random_uuid;
 use yeoul_tools::terminal::failure::Failure;
@@ -22,10 +23,74 @@ use yeoul_tools::terminal::progress::Work;
 use super::key::Key;
 use super::offsets_file::{self, Offsets};
 use super::requests::{Client, POLL};
-use super::{EraseArgs, Erasure};
+use super::{EraseArgs, Erasure, text};
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION: i16 = 12;
+
+/// The result of a search.
+#[derive(Default)]
+pub struct Found {
+    /// A topic precedes its copies.
+    pub selections: Vec<Selection>,
+    /// The earlier erasures that can have wanted records.
+    pub earlier: Vec<Erasure>,
+    pub notices: Vec<String>,
+    pub unsearched: Vec<Unsearched>,
+}
+
+/// A topic that can have further records of the key.
+#[derive(Serialize)]
+pub struct Unsearched {
+    /// `None` for the topics that the user may not describe.
+    topic: Option<String>,
+    pub reason: String,
+}
+
+/// The leader epoch of each partition.
+type Epochs = BTreeMap<i32, i32>;
+
+impl Found {
+    /// With `--all-topics`, the failure of one topic does not end the search.
+    fn tolerate<T>(&mut self, args: &EraseArgs, topic: &str, result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+        match result {
+            Err(failure) if args.all_topics => {
+                self.unsearched.push(Unsearched { topic: Some(topic.to_owned()), reason: failure.into_reason() });
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    /// Marks the searched copies as covered. Topics that show no sign of the key get no erasure, because a cluster keeps few of them.
+    fn narrow(&mut self) {
+        let has_failed = |topic: &String| self.unsearched.iter().any(|it| it.topic.as_ref() == Some(topic));
+        let reliable = self.selections.iter().filter(|it| it.under_replicated.is_empty() && !has_failed(&it.topic));
+        let searched = BTreeSet::from_iter(reliable.map(|it| it.topic.clone()));
+        let has_key = |it: &Selection| it.named().next().is_some();
+        let copies =
+            BTreeSet::from_iter(self.selections.iter().filter(|it| has_key(it)).flat_map(|it| it.copy_topics.clone()));
+        let mut omitted = Vec::new();
+        for selection in &mut self.selections {
+            selection.covered_topics =
+                selection.copy_topics.iter().filter(|it| searched.contains(*it)).cloned().collect();
+            let is_affected = has_key(selection) || selection.has_table || copies.contains(&selection.topic);
+            if !is_affected && !selection.records.is_empty() {
+                selection.records.clear();
+                omitted.push(selection.topic.clone());
+            }
+        }
+        self.notices.extend(text::searched(&self.selections, omitted));
+        // Without any record, the command can be a repetition. It must then name the pending erasures of all topics.
+        if self.selections.iter().any(has_key) {
+            self.selections.retain(Found::matters);
+        }
+    }
+
+    fn matters(selection: &Selection) -> bool {
+        !selection.records.is_empty() || !selection.under_replicated.is_empty()
+    }
+}
 
 /// Returns the offsets that the flags select. With a key, the topic has no offsets.
 pub fn offsets(args: &EraseArgs) -> Result<Offsets, Failure> {
@@ -44,56 +109,120 @@ fn read(path: &Path, topic: Option<&str>) -> Result<Offsets, String> {
     }
 }
 
-/// Returns a selection for each topic, and the earlier erasures that can have wanted records.
-pub async fn select(
-    client: &mut Client,
-    topics: Offsets,
-    mut key: Option<&mut Key>,
-) -> Result<(Vec<Selection>, Vec<Erasure>), Failure> {
-    let (mut selections, mut earlier, mut work) = (Vec::new(), Vec::new(), Work::new("reading"));
-    for (topic, offsets) in topics {
-        let (mut selection, epochs) = open(client, &topic, key.is_some()).await?;
-        if let Some(partition) = offsets.keys().find(|partition| !epochs.contains_key(partition)) {
-            let count = epochs.len();
+/// Searches the topics of the flags.
+pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> Result<Found, Failure> {
+    let mut found = Found::default();
+    let mut topics = if args.all_topics { all_topics(client).await? } else { offsets };
+    let mut opened = Vec::new();
+    for topic in topics.keys() {
+        opened.extend(found.tolerate(args, topic, open(client, topic, args.is_by_key()).await)?);
+    }
+    if args.all_topics && !sees_all_topics(client, opened.first().map(|(selection, _)| selection)).await? {
+        found.unsearched.push(Unsearched { topic: None, reason: text::HIDDEN_TOPICS.to_owned() });
+    }
+    opened.sort_by_key(|(selection, _)| Reverse(selection.copy_topics.len()));
+    let mut sources: Vec<(Vec<String>, Key)> = Vec::new();
+    let mut work = Work::new("reading");
+    for (selection, epochs) in opened {
+        let topic = selection.topic.clone();
+        let mut reader = Reader { cluster: &mut client.cluster, work: &mut work, selection, epochs };
+        if let Some(mut key) = Key::of(args, &client.registry, &topic) {
+            sources.iter().filter(|(copies, _)| copies.contains(&topic)).for_each(|(_, source)| key.follow(source));
+            let Some(()) = found.tolerate(args, &topic, reader.read_key(&mut key).await)? else { continue };
+            found.notices.extend(key.warnings());
+            found.unsearched.extend(key.failure().map(|reason| Unsearched { topic: Some(topic), reason }));
+            if !reader.selection.copy_topics.is_empty() {
+                sources.push((reader.selection.copy_topics.clone(), key));
+            }
+        } else {
+            for (partition, offsets) in topics.remove(&topic).unwrap_or_default() {
+                reader.read(partition, Wanted::Offsets(offsets), None).await?;
+            }
+        }
+        found.selections.push(reader.selection);
+    }
+    if args.all_topics {
+        found.narrow();
+    }
+    for selection in &mut found.selections {
+        found.earlier.extend(subtract_earlier(client, selection, args.is_by_key()).await?);
+    }
+    found.selections.retain(|it| !args.all_topics || Found::matters(it));
+    match found.selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {
+        true => Err(Failure::failed(Refusal::TooMany)),
+        false => Ok(found),
+    }
+}
+
+async fn all_topics(client: &mut Client) -> Result<Offsets, Failure> {
+    let topics = client.cluster.metadata(None, false).await?.topics;
+    let names = topics.into_iter().filter(|it| !it.is_internal).filter_map(|it| it.name);
+    Ok(names.filter(|name| name != registry::TOPIC).map(|name| (name, Default::default())).collect())
+}
+
+/// Only a user who may erase in some topic can ask the controller.
+async fn sees_all_topics(client: &mut Client, permitted: Option<&Selection>) -> Result<bool, Failure> {
+    let Some(selection) = permitted else { return Ok(false) };
+    let request = EraseRecordsRequest { checks_all_topics: true, ..probe(&selection.topic, selection.topic_id) };
+    Ok(client.erase(&request).await?.sees_all_topics)
+}
+
+fn probe(topic: &str, topic_id: Uuid) -> EraseRecordsRequest {
+    let erasure_id = random_uuid(&*Host::real().random);
+    EraseRecordsRequest {
+        erasure_id,
+        topic_id,
+        topic_name: topic.to_owned(),
+        validate_only: true,
+        ..Default::default()
+    }
+}
+
+/// Fills the selection of one topic.
+struct Reader<'a> {
+    cluster: &'a mut Cluster,
+    work: &'a mut Work,
+    selection: Selection,
+    epochs: Epochs,
+}
+
+impl Reader<'_> {
+    /// Reads the topic again until it finds no further encoding.
+    async fn read_key(&mut self, key: &mut Key) -> Result<(), Failure> {
+        loop {
+            let known_count = key.known_count();
+            let encodings = key.begin_scan(&self.selection);
+            self.selection.records.clear();
+            for (partition, leader_epoch) in self.epochs.clone() {
+                self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))
+                    .await?;
+            }
+            if key.known_count() == known_count {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn read(&mut self, partition: i32, wanted: Wanted, key: Option<&mut Key>) -> Result<(), Failure> {
+        let topic = self.selection.topic.clone();
+        let count = self.epochs.len();
+        if !self.epochs.contains_key(&partition) {
             return Err(Failure::Failed(format!(
                 "Topic `{topic}` has no partition {partition}. It has {count}, from 0 on."
             )));
         }
-        let mut read = async |partition, wanted, key: Option<&mut Key>| {
-            let (count, left) = (epochs.len(), Cell::new(0));
-            let describe = || format!("reading partition {partition} of {count}, {} offsets left", left.get());
-            let scanned = scan(&mut client.cluster, &mut selection, partition, wanted, key, &left);
-            work.follow(scanned, describe).await.map_err(|why| {
-                let why = why.to_string();
-                Failure::Failed(format!("Topic `{topic}`, partition {partition}: {}.", why.trim_end_matches('.')))
-            })
-        };
-        for (partition, offsets) in offsets {
-            read(partition, Wanted::Offsets(offsets), None).await?;
-        }
-        if let Some(key) = &mut key {
-            let everywhere = |key: Bytes| {
-                epochs.iter().map(move |(&at, &leader_epoch)| (at, Wanted::Key { key: key.clone(), leader_epoch }))
-            };
-            for (partition, wanted) in everywhere(key.given.clone()) {
-                read(partition, wanted, Some(key)).await?;
-            }
-            for (partition, wanted) in key.encodings.iter().cloned().flat_map(everywhere) {
-                read(partition, wanted, None).await?;
-            }
-            selection.records.sort_by_key(|it| (it.entry.partition, it.kind == Kind::Unseen, it.entry.offset));
-        }
-        earlier.extend(subtract_earlier(client, &mut selection, key.is_some()).await?);
-        selections.push(selection);
-    }
-    match selections.iter().map(|selection| selection.records.len()).sum::<usize>() > RECORDS_MAX {
-        true => Err(Failure::failed(Refusal::TooMany)),
-        false => Ok((selections, earlier)),
+        let left = Cell::new(0);
+        let describe = || format!("reading {topic}, partition {partition} of {count}, {} offsets left", left.get());
+        let scanned = scan(self.cluster, &mut self.selection, partition, wanted, key, &left);
+        self.work.follow(scanned, describe).await.map_err(|why| {
+            let why = why.to_string();
+            Failure::Failed(format!("Topic `{topic}`, partition {partition}: {}.", why.trim_end_matches('.')))
+        })
     }
 }
 
-/// Returns an empty selection, and the leader epoch of each partition.
-async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selection, BTreeMap<i32, i32>), Failure> {
+/// Returns an empty selection.
+async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selection, Epochs), Failure> {
     let topic = client.cluster.metadata(Some(&[name.to_owned()]), false).await?.topics.pop().unwrap_or_default();
     if topic.is_internal {
         return Err(Failure::Failed(format!("Topic `{name}` is internal. The brokers need all its records.")));
@@ -111,18 +240,11 @@ async fn open(client: &mut Client, name: &str, is_by_key: bool) -> Result<(Selec
         }));
     }
     // DescribeConfigs would need a further permission. This request also reports a refusal before a long scan.
-    let (erasure_id, topic_id) = (random_uuid(&*Host::real().random), topic.topic_id);
-    let probe = EraseRecordsRequest {
-        erasure_id,
-        topic_id,
-        topic_name: name.to_owned(),
-        validate_only: true,
-        ..Default::default()
-    };
-    let settings = client.erase(&probe).await?;
+    let settings = client.erase(&probe(name, topic.topic_id)).await?;
     let epochs = topic.partitions.iter().map(|it| (it.partition_index, it.leader_epoch)).collect();
     let mut selection =
-        Selection::new(name, topic_id, settings.is_compacted, settings.has_table, columns::unwrapped_key);
+        Selection::new(name, topic.topic_id, settings.is_compacted, settings.has_table, columns::unwrapped_key);
+    selection.copy_topics = settings.copy_topics;
     let doubtful = topic.partitions.iter().filter(|it| is_by_key && it.isr_nodes.len() < it.replica_nodes.len());
     selection.under_replicated.extend(doubtful.map(|it| it.partition_index));
     Ok((selection, epochs))
@@ -188,8 +310,15 @@ async fn subtract_earlier(
     for erasure in client.describe(Uuid::ZERO, has_absent).await?.iter().filter(|it| it.request.topic_id == topic_id) {
         // Most entries do not say which key they have erased.
         if (has_absent && selection.subtract(&erasure.request.entries)) || (is_by_key && erasure.completed_ms < 0) {
-            let Receipt { topic, state, records, .. } = Receipt::new(erasure, "");
-            earlier.push(Erasure { id: erasure.request.erasure_id, topic, state, records, is_earlier: true });
+            let Receipt { topic, state, records, dead_letter_topics, .. } = Receipt::new(erasure, "");
+            earlier.push(Erasure {
+                id: erasure.request.erasure_id,
+                topic,
+                state,
+                records,
+                dead_letter_topics,
+                is_earlier: true,
+            });
         }
     }
     Ok(earlier)

@@ -14,6 +14,8 @@ pub const WARNING: &str = "Warning: ";
 /// It has no command to copy, because disabling the feature drops all receipts.
 pub const RAISED_FEATURE: &str = "This first erasure has raised the feature yeoul.erasure.version. \
     Apache Kafka nodes can join only after you disable it: see docs/erasure.md.";
+pub const HIDDEN_TOPICS: &str =
+    "The cluster can have topics that you may not describe. Ask a user with Read and Delete on all topics.";
 const ROWS_MAX: usize = 1000;
 const NAMES_MAX: usize = 10;
 
@@ -82,6 +84,18 @@ pub fn other_record(selection: &Selection) -> Option<String> {
     ))
 }
 
+/// Returns the summary of `--all-topics`. The `omitted` topics have removed offsets, but get no erasure.
+pub fn searched(selections: &[Selection], omitted: Vec<String>) -> Vec<String> {
+    let counts = selections.iter().map(|it| (&it.topic, it.named().count())).filter(|(_, count)| *count > 0);
+    let mut lines = vec![format!("Searched {}.", counted(selections.len(), "topic"))];
+    lines
+        .extend(counts.map(|(topic, count)| format!("Topic `{topic}` has {} with the key.", counted(count, "record"))));
+    lines.extend(names(omitted).map(|topics| {
+        format!("No readable record has the key in these topics, but their disks can still have removed records. To cover them, use --topic: {topics}.")
+    }));
+    lines
+}
+
 /// Returns what the user must know before the erasure.
 pub fn notices(selection: &Selection, readers: &Readers, is_by_key: bool) -> Vec<String> {
     let (topic, place) =
@@ -115,25 +129,27 @@ pub fn notices(selection: &Selection, readers: &Readers, is_by_key: bool) -> Vec
             format!("Topic `{topic}` is compacted, so the older values of these keys are erased too. Newer values stay. No tombstone is written.")
         }),
         of_kind(Kind::Unseen).next().map(|_| {
-            "The erasure also covers the key in offsets that the leaders have removed. Old segments, followers and the table can still have them.".to_owned()
+            format!("The erasure also covers the key in offsets that the leaders of `{topic}` have removed. Old segments, followers and the table can still have them.")
         }),
         of_kind(Kind::Unseen).next().filter(|_| selection.named().next().is_none()).map(|_| {
             format!(
-                "{WARNING}no record in the log has exactly this key. If a query of the topic shows it, the key is binary or in an envelope, \
-                 and its records stay. Select them with --key-hex or --offsets."
+                "{WARNING}no record in the log of `{topic}` has this key, so the command cannot check its spelling. \
+                 Old segments keep a removed record whose key has an envelope or a schema id, unless you pass those bytes."
             )
         }),
         (is_by_key && selection.has_table).then(|| {
             format!(
                 "{WARNING}if `{topic}` was created again or truncated, --key can miss the table's rows from before that. \
-                 Query the table afterwards. Erase remaining rows with --offsets and --reused-offsets, or run `yeoul lake drop`."
+                 Query the table afterwards. Erase remaining rows with --offsets and --reused-offsets."
             )
         }),
         names(readers.behind_tombstones(selection)).map(|groups| {
             format!("{WARNING}these groups have not read a selected tombstone, and will never see that its key was deleted: {groups}.")
         }),
         names(readers.past(topic, &selection.records)).map(|groups| format!("These groups have passed a record, and can have copies: {groups}.")),
-        names(readers.dead_letter_topics(topic)).map(|topics| format!("These dead letter topics can have copies. Erase there separately: {topics}.")),
+        names(selection.remaining_copies(readers)).map(|topics| {
+            format!("{WARNING}skipped records or dead letters of `{topic}` can remain in {topics}. Erase there too, or use --key with --all-topics.")
+        }),
         (!readers.is_complete).then(|| format!("Some groups of `{topic}` can be unknown, because a permission or a coordinator is missing.")),
     ];
     notices.into_iter().flatten().collect()
@@ -149,7 +165,7 @@ fn names(all: impl IntoIterator<Item = String>) -> Option<String> {
     })
 }
 
-pub fn erasure(Erasure { id, topic, state, records, is_earlier }: &Erasure, flags: &str) -> String {
+pub fn erasure(Erasure { id, topic, state, records, is_earlier, .. }: &Erasure, flags: &str) -> String {
     let records = if *records == 0 { "a key in the removed offsets".to_owned() } else { counted(*records, "record") };
     let line = match is_earlier {
         true => format!("The earlier erasure {id} already covers {records} of `{topic}`, and is {state}."),
@@ -158,18 +174,24 @@ pub fn erasure(Erasure { id, topic, state, records, is_earlier }: &Erasure, flag
     format!("{line} Its receipt:\n  yeoul erase{flags} --status {id}")
 }
 
-/// Returns the state of an erasure, and a line for each place that has not erased.
-pub fn progress(receipt: &Receipt) -> String {
+/// Returns the state of an erasure, and a line for each place that has not erased. Only an overdue one gets advice that deletes a table.
+pub fn progress(receipt: &Receipt, is_overdue: bool) -> String {
     let line = |place: &Place| {
         let name = place.node_id.map_or(place.kind.to_owned(), |id| format!("{} {id}", place.kind));
-        format!(
-            "\n  {name}: {}",
-            place.obstacle.clone().unwrap_or(place.state.to_string()).replace(char::is_control, " ")
-        )
+        let obstacle = place.obstacle.clone().unwrap_or(place.state.to_string()).replace(char::is_control, " ");
+        let sentences = obstacle.split_inclusive(". ").take_while(|it| is_overdue || !it.contains("yeoul lake drop"));
+        format!("\n  {name}: {}", String::from_iter(sentences).trim_end())
     };
+    let copies = names(receipt.dead_letter_topics.clone()).map(|topics| format!(" Copies can remain in {topics}."));
     let open: Vec<String> = receipt.places.iter().filter(|place| place.state != State::Erased).map(line).collect();
     let (done, all) = (receipt.places.len() - open.len(), counted(receipt.places.len(), "place"));
-    format!("Erasure {} is {}: erased in {done} of {all}.{}", receipt.id, receipt.state, open.concat())
+    format!(
+        "Erasure {} is {}: erased in {done} of {all}.{}{}",
+        receipt.id,
+        receipt.state,
+        copies.unwrap_or_default(),
+        open.concat()
+    )
 }
 
 pub fn list(receipts: &[Receipt]) -> String {
@@ -186,7 +208,13 @@ pub fn list(receipts: &[Receipt]) -> String {
         ["ID", "TOPIC", "STATE", "PLACES", "RECORDS", "REQUESTED", "USER", "REASON"],
         receipts.iter().map(cells),
     );
-    if receipts.is_empty() { "There are no erasures that you may see." } else { table.trim_end() }.to_owned()
+    if receipts.is_empty() {
+        return "There are no erasures that you may see.".to_owned();
+    }
+    let copies = receipts.iter().filter_map(|it| {
+        Some(format!("\nErasure {} does not cover the copies in {}.", it.id, names(it.dead_letter_topics.clone())?))
+    });
+    table.trim_end().to_owned() + &String::from_iter(copies)
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! Decides which messages a search finds (pure).
 
+use columns::key::Selector;
 use protocol::records::RecordRef;
 
-use super::found::Extraction;
+use super::found::{Extraction, PARSED_KEY_BYTES_MAX};
 use crate::schemas::Fields;
 
 /// The conditions of a search. A message must fulfil all of them.
@@ -10,14 +11,17 @@ use crate::schemas::Fields;
 pub(crate) struct Filter {
     /// The text, and its spelling in JSON that escapes all characters beyond ASCII. A message must contain either.
     spellings: Vec<String>,
-    key: Option<String>,
+    key: Option<Box<Selector>>,
 }
 
 impl Filter {
-    /// Finds messages that contain `text` in their key, value or headers, and have exactly this `key`. Case matters.
+    /// Finds messages that contain `text` in their key, value or headers, and display this `key`. Case matters.
     pub fn new(text: Option<&str>, key: Option<&str>) -> Filter {
         let escaped = text.filter(|text| !text.is_ascii()).map(json_escaped);
-        Filter { spellings: text.map(str::to_owned).into_iter().chain(escaped).collect(), key: key.map(str::to_owned) }
+        Filter {
+            spellings: text.map(str::to_owned).into_iter().chain(escaped).collect(),
+            key: key.map(Selector::new).map(Box::new),
+        }
     }
 
     pub fn is_search(&self) -> bool {
@@ -25,7 +29,7 @@ impl Filter {
     }
 
     /// Tests a record. For an internal topic or a field with a schema, it tests the JSON that the page shows.
-    pub fn matches(&self, record: &RecordRef<'_>, extraction: Extraction, fields: &Fields) -> bool {
+    pub fn matches(&mut self, record: &RecordRef<'_>, extraction: Extraction, fields: &Fields) -> bool {
         if !self.is_search() {
             return true;
         }
@@ -38,7 +42,8 @@ impl Filter {
         };
         let headers = record.headers().flatten().flat_map(|(key, value)| [Some(key), value]);
         let mut fields = [value, key].into_iter().chain(headers).flatten();
-        self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
+        let mut keys = [key, record.key].into_iter().flatten().filter(|key| key.len() <= PARSED_KEY_BYTES_MAX);
+        self.key.as_mut().is_none_or(|wanted| keys.any(|key| wanted.matches(key)))
             && (self.spellings.is_empty() || fields.any(|field| self.is_in(field)))
     }
 
@@ -70,10 +75,10 @@ mod tests {
     fn finds(topic: &str, filter: &Filter, key: Option<&[u8]>, value: Option<&[u8]>) -> bool {
         let headers = [Header { key: Bytes::from("trace"), value: Some(Bytes::from("7098")) }];
         let batch = BatchBuilder::new(0, Compression::None).append(0, key, value, &headers).build();
-        let extraction = Extraction { bytes_max: 10, coordinator: coordinator_of(topic) };
+        let extraction = Extraction { bytes_max: 10, coordinator: coordinator_of(topic), unwraps_keys: true };
         RecordRefs::new(1, &batch[HEADER_BYTES..])
             .flatten()
-            .any(|record| filter.matches(&record, extraction, &Fields::default()))
+            .any(|record| filter.clone().matches(&record, extraction, &Fields::default()))
     }
 
     #[test]
@@ -94,6 +99,7 @@ mod tests {
     fn a_key_must_be_equal() {
         let found = |text, key| finds("t", &Filter::new(text, Some("c-1")), key, Some(b"c-1"));
         assert!(found(None, Some(b"c-1")));
+        assert!(found(None, Some(br#"{"schema":null,"payload":"c-1"}"#)));
         assert!(!found(None, Some(b"c-17")) && !found(None, None) && !found(Some("other"), Some(b"c-1")));
     }
 

@@ -16,6 +16,8 @@ const HEADER_OVERHEAD_BYTES: usize = 128;
 const HEADERS_BYTES_MAX: usize = 8 << 20;
 /// Larger records of internal topics stay undecoded, because their JSON can be many times as large.
 const DECODED_BYTES_MAX: usize = 1 << 20;
+/// The console does not parse larger keys, because their tokens need up to 16 times their size.
+pub(super) const PARSED_KEY_BYTES_MAX: usize = 64 << 10;
 
 /// The start of a key, a value or a header. It has no `Debug`, so that it cannot reach a log.
 #[derive(Clone, PartialEq, Eq)]
@@ -90,6 +92,8 @@ pub(crate) struct Extraction {
     pub bytes_max: usize,
     /// The decoder of an internal topic.
     pub coordinator: Option<Coordinator>,
+    /// Whether a key loses the envelope of Kafka Connect, as `_key` does.
+    pub unwraps_keys: bool,
 }
 
 /// Returns the decoder for the records of an internal topic.
@@ -117,6 +121,8 @@ impl Extraction {
     /// Copies the fields of a record. The caller adds partition and transaction.
     pub fn message(self, header: &BatchHeader, record: &RecordRef<'_>, fields: &Fields) -> Found {
         let decoded = self.decode(record);
+        let wrapped = record.key.filter(|key| self.unwraps_keys && key.len() <= PARSED_KEY_BYTES_MAX);
+        let payload = wrapped.and_then(columns::unwrapped_key);
         let field = |raw: &[u8], json: Option<&String>, field: Option<&Field>| {
             let text = field.and_then(Field::text).or(json.map(Into::into));
             Excerpt {
@@ -130,7 +136,9 @@ impl Extraction {
             offset: offset_of(header, record),
             stored_timestamp: header.timestamp_of(record),
             leader_epoch: header.partition_leader_epoch,
-            key: record.key.map(|key| field(key, decoded.as_ref().map(|(key, _)| key), fields[0].as_ref())),
+            key: record
+                .key
+                .map(|key| field(key, decoded.as_ref().map(|(key, _)| key).or(payload.as_ref()), fields[0].as_ref())),
             value: record
                 .value
                 .map(|value| field(value, decoded.as_ref().and_then(|(_, value)| value.as_ref()), fields[1].as_ref())),

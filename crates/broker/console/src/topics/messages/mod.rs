@@ -31,7 +31,6 @@ pub(crate) use self::searchers::Searchers;
 use super::header::{find, parse_offset, parse_partition, parse_time};
 use super::leaders::reasons;
 use crate::prelude::*;
-use crate::schemas::Registry;
 
 const LIMIT: usize = 50;
 const LIMIT_MAX: usize = 500;
@@ -71,10 +70,9 @@ enum Start {
 struct Query {
     /// Finds messages with this text in their key, value or headers. Case matters.
     q: Option<String>,
-    /// Finds messages with exactly this key.
+    /// Finds messages that display this key, as `yeoul erase --key` does.
     key: Option<String>,
-    /// A number, or `all`. The default is all partitions, and with `key` the partition that Kafka's default partitioner chooses, unless the keys
-    /// have a schema.
+    /// A number, or `all`. The default is all partitions.
     partition: Option<String>,
     /// The default is `newest`, or `time` if that parameter is present.
     start: Option<Start>,
@@ -124,25 +122,17 @@ impl Query {
         })
     }
 
-    async fn partition(&self, cx: &Context, topic: &Topic) -> Result<Option<i32>> {
-        match (self.partition.as_deref(), &self.key) {
-            (Some("all"), _) => Ok(None),
-            // The partitioner has seen the encoded key.
-            (None, Some(_)) if Registry::new(cx).has_key_subject().await => Ok(None),
-            (None, Some(key)) if !is_internal(&topic.name) => Ok(Some(partition_for_key(topic, key.as_bytes()))),
-            (text, _) => parse_partition(cx, topic, text),
-        }
-    }
-
-    async fn selection(&self, cx: &Context, topic: Arc<Topic>, page_bytes: usize) -> Result<Selection> {
-        let (partition, (direction, position)) = (self.partition(cx, &topic).await?, self.position(cx, &topic)?);
+    fn selection(&self, cx: &Context, topic: Arc<Topic>, page_bytes: usize) -> Result<Selection> {
+        // A key does not reveal its partition, which depends on its encoding and on the producer.
+        let partition = parse_partition(cx, &topic, self.partition.as_deref().filter(|text| *text != "all"))?;
+        let (direction, position) = self.position(cx, &topic)?;
         let is_single = matches!(position, Position::Exactly(_)) && partition.is_some();
         let limit = if is_single { 1 } else { self.limit.unwrap_or(LIMIT).clamp(1, LIMIT_MAX) };
         let coordinator = coordinator_of(&topic.name).filter(|_| self.format != Some(Format::Hex));
         let filter = Filter::new(self.q.as_deref(), self.key.as_deref());
-        let extraction = Extraction { bytes_max: page_bytes / limit, coordinator };
         let uses_schemas =
             coordinator.is_none() && matches!(self.format, None | Some(Format::Automatic | Format::Json));
+        let extraction = Extraction { bytes_max: page_bytes / limit, coordinator, unwraps_keys: uses_schemas };
         Ok(Selection { topic, partition, position, direction, filter, extraction, uses_schemas, limit })
     }
 }
@@ -222,7 +212,7 @@ impl From<Found> for Message {
 }
 
 async fn list(cx: Context, query: Query) -> Result<MessageList> {
-    let selection = query.selection(&cx, find(&cx)?, JSON_PAGE_BYTES).await?;
+    let selection = query.selection(&cx, find(&cx)?, JSON_PAGE_BYTES)?;
     let (topic, partition, direction) = (selection.topic.name.to_string(), selection.partition, selection.direction);
     let (found, summary) = reading::read(&cx, selection).await?;
     let messages = found.into_iter().map(Message::from).collect();
@@ -245,7 +235,10 @@ pub(super) async fn read_one(
     bytes_max: usize,
     encoding: Encoding,
 ) -> Result<Found> {
-    let (position, extraction) = (Position::Exactly(offset), Extraction { bytes_max, coordinator: None });
+    let (position, extraction) = (
+        Position::Exactly(offset),
+        Extraction { bytes_max, coordinator: None, unwraps_keys: encoding == Encoding::Decoded },
+    );
     let (direction, filter, uses_schemas) = (Direction::Forward, Filter::default(), encoding == Encoding::Decoded);
     let selection = Selection {
         topic,

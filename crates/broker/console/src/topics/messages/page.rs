@@ -30,7 +30,7 @@ pub(super) async fn show(cx: Context, mode: Mode) -> Result<Response> {
     if let Err(error) = cx.require(Operation::Read, ResourceType::Topic, &header.name) {
         return Ok(framed(html! { section { (ui::error_text(&cx, &error)) } }).live().respond(&cx));
     }
-    let outcome = match query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES).await {
+    let outcome = match query.selection(&cx, find(&cx)?, HTML_PAGE_BYTES) {
         Ok(selection) if selection.filter.is_search() => search(&cx, &header, &query, selection).await,
         Ok(selection) => list(&cx, &header, &query, selection, mode.follow.is_some()).await,
         Err(error) => Err(error),
@@ -233,7 +233,6 @@ impl Results {
     fn outcome(&self, summary: &Summary) -> Markup {
         let (cx, selection) = (&self.cx, &self.selection);
         let is_backward = selection.direction == Direction::Backward;
-        let is_by_key = self.query.partition.is_none() && selection.topic.partition_count() > 1;
         html! {
             (unavailable_note(cx, summary))
             (undecoded_note(cx, cx.name(), summary.undecoded.as_deref()))
@@ -242,10 +241,6 @@ impl Results {
                 @if let Some(url) = next_url(cx, selection, summary) {
                     " " a href=(url) rel="next" { @if is_backward { (t!(cx, "Search older messages")) } @else { (t!(cx, "Search newer messages")) } }
                 }
-            }
-            @if let Some(partition) = selection.partition.filter(|_| is_by_key) {
-                p { (t!(cx, "The search covered partition {partition}, which Kafka's default partitioner chooses for this key. Other producers can choose another partition. [Search all partitions](url)",
-                    partition = partition, url = cx.here().without("before").without("after").with("partition", "all"))) }
             }
             @if self.count > 0 { p { (json_link(cx)) } }
         }

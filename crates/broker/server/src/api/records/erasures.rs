@@ -16,6 +16,7 @@ use crate::api::guards::Guard;
 use crate::api::{Call, Handle};
 use crate::membership::health;
 use crate::network::Started;
+use crate::node::internal_topics::is_internal;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
 use crate::node::{ChangeError, topic_settings};
 use crate::security::access::Access;
@@ -36,10 +37,29 @@ impl Guard for EraseRecordsRequest {
     }
 }
 
+/// Adds what a preview must know about other topics. Metadata omits the topics that a client may not describe, and does not say so.
+fn with_topics(
+    mut response: EraseRecordsResponse,
+    request: &EraseRecordsRequest,
+    image: &Image,
+    access: &Access,
+) -> EraseRecordsResponse {
+    let is_visible = |topic: &str| access.allows(describe_erasures::TOPIC, topic);
+    response
+        .copy_topics
+        .extend(controller::copy_topics(image, &request.topic_name).into_iter().filter(|it| is_visible(it)));
+    let mut names = image.topics.iter().map(|topic| &*topic.name);
+    response.sees_all_topics =
+        request.checks_all_topics && names.all(|name| is_visible(name) || name == registry::TOPIC || is_internal(name));
+    response
+}
+
 impl Forwardable for EraseRecordsRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<EraseRecordsResponse, ChangeError> {
         let (principal, now_ms) = (call.peer.identity.principal.as_str(), broker.node.host.clock.now_ms());
-        broker.node.change(|context, _| controller::erase_records(context, self, principal, now_ms)).await
+        let response =
+            broker.node.change(|context, _| controller::erase_records(context, self, principal, now_ms)).await?;
+        Ok(with_topics(response, self, &broker.node.quorum.image(), &call.access(broker)))
     }
 
     /// The file of a separate controller can have another default for the cleanup policy than the brokers.
@@ -61,6 +81,11 @@ fn new_table(request: &ConfirmErasureRequest) -> Option<&str> {
 
 impl Guard for ConfirmErasureRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<ConfirmErasureResponse> {
+        if self.is_copy() && self.node_id < 0 {
+            let read = access.check(confirm_erasure::COPY_SOURCE, &self.copy_source);
+            let error = read.and_then(|()| access.check(confirm_erasure::COPY_TARGET, &self.copy_target)).err()?;
+            return Some(self.refused(call.version, error, None));
+        }
         if let Some(topic) = new_table(self) {
             return Some(self.refused(call.version, access.check(confirm_erasure::NEW_TABLE, topic).err()?, None));
         }
@@ -79,6 +104,12 @@ impl Guard for ConfirmErasureRequest {
 
 impl Forwardable for ConfirmErasureRequest {
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<ConfirmErasureResponse, ChangeError> {
+        if self.is_copy() {
+            return broker
+                .node
+                .change(|context, _| controller::register_copy(context.image, context.config, self))
+                .await;
+        }
         let (principal, now_ms) = (call.peer.identity.principal.as_str(), broker.node.host.clock.now_ms());
         let decided = broker.node.change(|context, _| match new_table(self) {
             Some(topic) => controller::register_table(context.image, context.config, topic, &self.location),

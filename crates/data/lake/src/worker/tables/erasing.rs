@@ -39,9 +39,9 @@ impl Tables {
             let start = starts.entry(row.partition).or_insert(i64::MAX);
             *start = row.record.offset.min(*start);
         }
-        for erasure in erasures.iter().filter(|it| it.reaches(&starts) && it.request.topic_id.to_string() == topic_id) {
-            rows.retain(|row| !erasure.names(row));
-        }
+        let relevant = erasures.iter().filter(|it| it.reaches(&starts) && it.request.topic_id.to_string() == topic_id);
+        let relevant = Vec::from_iter(relevant.map(|it| &**it));
+        rows.retain(|row| !row.is_erased_by(&relevant));
     }
 
     /// Applies the new erasures. Call it only without staged rows. The tables stay usable after the error `Damaged`.

@@ -93,6 +93,11 @@ impl SaveTopic {
         if let Some(topic) = &self.missing {
             cluster.create_topic(topic).await?;
         }
+        for source in BTreeSet::from_iter(ranges.iter().map(|range| &range.partition.0)) {
+            let registered = cluster.register_copy(source, &self.name).await;
+            registered
+                .map_err(|error| Failure::Failed(format!("Cannot save the records in {}: {error}", self.name)))?;
+        }
         let producer = Producer::new(cluster.duplicate().await?, self.producer_options());
         let total = ranges.iter().map(|range| range.records).sum::<u64>();
         let mut work = Work::of("saving records", usize::try_from(total).unwrap_or(usize::MAX));

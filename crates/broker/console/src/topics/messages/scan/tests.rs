@@ -6,7 +6,7 @@ use protocol::records::{BatchBuilder, empty_batch, end_txn_marker};
 
 use super::*;
 
-const EXTRACTION: Extraction = Extraction { bytes_max: 200, coordinator: None };
+const EXTRACTION: Extraction = Extraction { bytes_max: 200, coordinator: None, unwraps_keys: true };
 
 #[derive(Clone, Default)]
 struct Log {

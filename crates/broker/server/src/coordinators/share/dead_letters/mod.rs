@@ -14,6 +14,7 @@ use std::time::Duration;
 use coordinator::share_state::SharePartitionKey;
 use host::threads::Mutex;
 use protocol::ErrorCode;
+use protocol::messages::ConfirmErasureRequest;
 use quorum::CommittedImage;
 use share_partition::DeadRecords;
 use thiserror::Error;
@@ -59,6 +60,8 @@ pub(super) enum WriteError {
     Topic(#[from] TopicError),
     #[error("the dead letter topic answered {}", .0.name())]
     Produce(ErrorCode),
+    #[error("the controller has not registered the dead letter topic for erasures: {}", .0.name())]
+    Unregistered(ErrorCode),
 }
 
 impl DeadLetters {
@@ -167,6 +170,7 @@ impl Writer<'_> {
         if !topic::copies_records(&self.broker.node.published().image, &self.key.group_id) {
             return Ok(batch.finish());
         }
+        self.register(&source, partition).await.map_err(WriteError::Unregistered)?;
         loop {
             let (broker, source) = (Arc::clone(self.broker), self.source()?);
             let copy = move || (logs::copy_records(broker.reader(), &source, &mut batch), batch);
@@ -176,6 +180,22 @@ impl Writer<'_> {
                 Some(loading) => loading.changed().await,
                 None => return Ok(batch.finish()),
             }
+        }
+    }
+
+    /// Makes later receipts of erasures name the dead letter topic, also when the group or its setting is gone.
+    async fn register(&self, source: &Partition, partition: LetterPartition) -> Result<(), ErrorCode> {
+        let node = &self.broker.node;
+        let published = node.published();
+        let target = published.image.topics.by_id(partition.topic_id).ok_or(ErrorCode::UnknownTopicId)?;
+        let request = ConfirmErasureRequest::of_copy(node.id, &source.log.id().topic, &target.name);
+        if controller::register_copy(&published.image, &node.config(), &request).records.is_empty() {
+            return Ok(());
+        }
+        let decided = node.change_or_ask(&request, |it| controller::register_copy(it.image, it.config, &request));
+        match ErrorCode::from(decided.await.map_err(|error| error.code())?.error_code) {
+            ErrorCode::None => Ok(()),
+            error => Err(error),
         }
     }
 

@@ -146,6 +146,17 @@ async fn a_key_loses_its_older_rows_however_the_table_writes_it() {
 }
 
 #[tokio::test]
+async fn a_wildcard_erases_each_spelling_in_stored_and_in_buffered_rows() {
+    let mut lake = Lake::new().await;
+    let entries = vec![entry(2, UNSEEN, Some(&columns::key::wildcard(br#"{"id":7}"#)))];
+    lake.commit(vec![row(0, 1, br#"{"id": 7}"#, r#"{"v":"secret"}"#), row(1, 1, br#"{"id":8}"#, "{}")]).await;
+    let expected = lake.rows_without_secrets().await;
+    lake.erase(entries).await;
+    lake.commit(vec![row(2, 1, br#"{"schema":null,"payload":{"id":7}}"#, r#"{"v":"secret"}"#)]).await;
+    assert_eq!((expected.len(), lake.rows().await), (1, expected));
+}
+
+#[tokio::test]
 async fn a_late_row_is_filtered_unless_it_has_a_later_epoch_or_another_topic_id() {
     let mut lake = Lake::new().await;
     lake.request(vec![entry(5, 1, Some(b"k"))]);

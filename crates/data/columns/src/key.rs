@@ -1,0 +1,187 @@
+//! The text of a key, and the keys that a text selects. `docs/erasure.md` has the rules for users.
+//!
+//! The text must never change, because upsert tables identify their stored rows by it. So a selection compares *normal forms*.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write;
+
+use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
+
+use crate::json::{Document, Kind, quote};
+use crate::{Profile, Reader};
+
+/// The members of a JSON object that are not null: each quoted name with the normal form of its value.
+pub type Members = BTreeMap<String, String>;
+
+impl Reader {
+    /// Returns `_key`: the `decoded` text from [`Reader::typed_key`], or else the payload of an envelope, or else the borrowed bytes.
+    /// `None` for a null payload.
+    pub fn key_text<'a>(&mut self, key: &'a [u8], decoded: Option<String>, profile: &Profile) -> Option<Cow<'a, [u8]>> {
+        match decoded.map(Some).or_else(|| self.unwrap_key(key, profile)) {
+            Some(text) => text.map(|text| text.into_bytes().into()),
+            None => Some(key.into()),
+        }
+    }
+
+    /// Returns a key or its text without an envelope and without the quotes of a JSON string. An object or an array loses its spaces,
+    /// its needless escapes, its null members and the order of its members. All digits stay.
+    pub fn normal_key<'a>(&mut self, key: &'a [u8]) -> Cow<'a, [u8]> {
+        if !matches!(key.trim_ascii_start().first(), Some(b'{' | b'[' | b'"')) {
+            return key.into();
+        }
+        let mut text = self.key_text(key, None, &Profile::default()).unwrap_or(key.into());
+        if text.starts_with(b"\"") {
+            text = serde_json::from_slice::<String>(&text).map_or(text, |content| content.into_bytes().into());
+        }
+        let mut tokens = Vec::new();
+        let document = Document::parse_value(&text, &mut tokens).ok();
+        let nested = document.filter(|it| matches!(it.token(0).kind, Kind::Object | Kind::Array));
+        nested.map(|it| normal(&it, 0).into_bytes().into()).unwrap_or(text)
+    }
+}
+
+fn normal(document: &Document, index: usize) -> String {
+    match document.token(index).kind {
+        Kind::Object => object(&members_at(document, index)),
+        Kind::Array => {
+            format!("[{}]", Vec::from_iter(document.elements(index).map(|it| normal(document, it))).join(","))
+        }
+        Kind::Text | Kind::EscapedText if !document.has_half_pair(index) => {
+            let mut quoted = String::new();
+            quote(&document.text(index), &mut quoted);
+            quoted
+        }
+        _ => document.source(index).to_owned(),
+    }
+}
+
+fn members_at(document: &Document, index: usize) -> Members {
+    let values = document.members(index).filter(|it| document.token(*it).kind != Kind::Null);
+    values.map(|it| (normal(document, it - 1), normal(document, it))).collect()
+}
+
+/// Returns `None` unless the text is a JSON object.
+pub fn members(text: &[u8]) -> Option<Members> {
+    Document::parse(text, &mut Vec::new()).ok().map(|document| members_at(&document, 0))
+}
+
+/// Returns the normal form of the object with these members.
+pub fn object(members: &Members) -> String {
+    format!("{{{}}}", Vec::from_iter(members.iter().map(|(name, value)| format!("{name}:{value}"))).join(","))
+}
+
+/// Returns the key that stands for all table rows with this normal form in an erasure. Other erased keys name only their own bytes.
+pub fn wildcard(normal: &[u8]) -> Vec<u8> {
+    [b"\xffyeoul.normal.key\xff".as_slice(), normal].concat()
+}
+
+/// Writes backslashes and all bytes except printable ASCII as `\xNN`, as DuckDB does.
+pub fn escape(bytes: &[u8]) -> String {
+    let mut escaped = String::new();
+    for &byte in bytes {
+        match byte {
+            b' '..=b'~' if byte != b'\\' => escaped.push(byte.into()),
+            _ => write!(escaped, "\\x{byte:02X}").expect("writing to a string cannot fail"),
+        }
+    }
+    escaped
+}
+
+/// The reverse of [`escape`]. `None` for a text without a valid `\xNN`.
+pub fn unescape(escaped: &str) -> Option<Vec<u8>> {
+    let (start, rest) = escaped.split_once("\\x")?;
+    let mut bytes = Vec::from(start);
+    for part in rest.split("\\x") {
+        let (digits, plain) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(plain.bytes());
+    }
+    Some(bytes)
+}
+
+/// Selects the keys that SQL, a table, the console or `yeoul consume` displays as a text.
+#[derive(Clone, Default)]
+pub struct Selector {
+    /// The keys that follow from the text alone.
+    pub literals: BTreeSet<Vec<u8>>,
+    /// The selected results of [`Reader::normal_key`].
+    pub normal_forms: BTreeSet<Vec<u8>>,
+    reader: Reader,
+}
+
+impl Selector {
+    /// Any text is valid.
+    pub fn new(text: &str) -> Selector {
+        let mut reader = Reader::default();
+        // A single binary key makes SQL escape all keys of its topic.
+        let mut literals = BTreeSet::from_iter(unescape(text).into_iter().chain([Vec::from(text)]));
+        let normal_forms = literals.iter().map(|it| reader.normal_key(it).into_owned()).collect();
+        // The number 1633837924 must not select the key `abcd` of somebody else.
+        let is_binary = |bytes: &Vec<u8>| str::from_utf8(bytes).is_err() || bytes.iter().any(u8::is_ascii_control);
+        literals.extend(binary_forms(text).into_iter().filter(is_binary));
+        Selector { literals, normal_forms, reader }
+    }
+
+    /// Tests the bytes of a key, or its decoded text.
+    pub fn matches(&mut self, key: &[u8]) -> bool {
+        self.literals.contains(key) || self.normal_forms.contains(&*self.reader.normal_key(key))
+    }
+}
+
+/// Reads a text in one way only: as a number of Kafka's serializers, as Base64 with padding, or as hexadecimal digits.
+fn binary_forms(text: &str) -> Vec<Vec<u8>> {
+    if let Some(long) = text.parse::<i64>().ok().filter(|it| it.to_string() == text) {
+        let short = i16::try_from(long).ok().map(|it| it.to_be_bytes().to_vec());
+        let int = i32::try_from(long).ok().map(|it| it.to_be_bytes().to_vec());
+        return short.into_iter().chain(int).chain([long.to_be_bytes().to_vec()]).collect();
+    }
+    if let Some(double) = text.parse::<f64>().ok().filter(|_| text.contains('.')) {
+        let float = text.parse::<f32>().ok().filter(|it| it.to_string() == double.to_string());
+        return float.map(|it| it.to_be_bytes().to_vec()).into_iter().chain([double.to_be_bytes().to_vec()]).collect();
+    }
+    let decoded = match text.ends_with('=') {
+        true => BASE64.decode(text.as_bytes()),
+        false => HEXLOWER_PERMISSIVE.decode(text.replace([' ', '\n'], "").as_bytes()),
+    };
+    decoded.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_spelling_selects_all_spellings_of_its_key_and_no_other_key() {
+        let keys: [&[&str]; 7] = [
+            &[
+                r#"{"id":7,"at":"울"}"#,
+                r#"{ "at": "\uc6b8", "id": 7, "new": null }"#,
+                r#"{"schema":null,"payload":{"id": 7,"at":"울"}}"#,
+            ],
+            &["lee", r#""lee""#, r#"{"schema":{"type":"string"},"payload":"lee"}"#],
+            &[" lee"],
+            &[r#"{"id":7}"#],
+            &[r#"{"id":"7"}"#],
+            &[r#"{"id":123456789012345678901}"#],
+            &[r#"{"id":123456789012345678902}"#],
+        ];
+        for spellings in keys {
+            for text in spellings {
+                let mut selected = keys.concat();
+                selected.retain(|key| Selector::new(text).matches(key.as_bytes()));
+                assert_eq!(selected, spellings, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn each_display_of_a_binary_key_selects_it() {
+        for text in ["200", r"\x00\x00\x00\xC8", "00 00 00 c8", "000000C8", "AAAAyA=="] {
+            assert!(Selector::new(text).matches(&200_i32.to_be_bytes()), "{text}");
+        }
+        assert!(Selector::new(r"{\x22id\x22:7}").matches(br#"{"id": 7}"#));
+        assert!(!Selector::new("1633837924").matches(b"abcd"));
+        assert!(!Selector::new("1000").matches(&[0x10, 0]));
+    }
+}

@@ -1,0 +1,91 @@
+//! The topics into which Yeoul has copied records: skipped records and dead letters. Receipts of erasures name them.
+//!
+//! Each such topic has a [`ResourceType::COPY`], with a setting for the name of each source. It also gets the sources of its source, so
+//! a copy of a copy stays known after the deletion of the topic between them.
+
+use std::collections::BTreeSet;
+
+use config::BrokerConfig;
+use metadata::{ConfigResource, ERASURE_VERSION, Image, ResourceType, Topic};
+use protocol::ErrorCode;
+use protocol::messages::{
+    ConfigRecord, ConfirmErasureRequest, ConfirmErasureResponse, EraseRecordsRequest, MetadataRecord,
+};
+
+use crate::Decision;
+use crate::update_features::obstacle_to_raising;
+
+/// A topic with more sources counts as a copy of [`ANY_TOPIC`]. A refusal would stop a share group.
+const SOURCES_MAX: usize = 100;
+const ANY_TOPIC: &str = "*";
+
+/// Decides a ConfirmErasure that [is a copy](ConfirmErasureRequest::is_copy). A repetition causes no record.
+///
+/// It also succeeds without records while the cluster cannot erase, because Apache Kafka would drop them.
+pub fn register_copy(
+    image: &Image,
+    config: &BrokerConfig,
+    request: &ConfirmErasureRequest,
+) -> Decision<ConfirmErasureResponse> {
+    let find = |name: &str| image.topics.by_name(name).map(|topic| resource(topic));
+    let Some((source, target)) = find(&request.copy_source).zip(find(&request.copy_target)) else {
+        let error_code = ErrorCode::UnknownTopicOrPartition.code();
+        return Decision::unchanged(ConfirmErasureResponse { error_code, ..Default::default() });
+    };
+    let known = sources(image, &target);
+    let mut new = sources(image, &source);
+    new.insert(&request.copy_source);
+    new.retain(|name| !known.contains(name) && *name != request.copy_target);
+    let cannot_erase = || obstacle_to_raising(image, config, ERASURE_VERSION, "erase records").is_some();
+    if new.is_empty() || known.contains(ANY_TOPIC) || cannot_erase() {
+        return Decision::unchanged(ConfirmErasureResponse::default());
+    }
+    if known.len() + new.len() > SOURCES_MAX {
+        new = [ANY_TOPIC].into();
+    }
+    let mut records = Vec::from_iter(new.into_iter().map(|name| record(&target, name, true)));
+    // Each registration removes one of a deleted topic, so these cannot pile up.
+    if let Some(deleted) = image.configs.of_type(ResourceType::COPY).find(|it| topic_name(image, it).is_none()) {
+        records.extend(sources(image, deleted).into_iter().map(|name| record(deleted, name, false)));
+    }
+    Decision { records, reply: ConfirmErasureResponse::default() }
+}
+
+/// Returns the other topics that can have copies from a topic with this name.
+pub fn copy_topics(image: &Image, source: &str) -> BTreeSet<String> {
+    let is_copy = |it: &&ConfigResource| image.configs.of(it).any(|(name, _)| name == source || name == ANY_TOPIC);
+    let copies = image.configs.of_type(ResourceType::COPY).filter(is_copy);
+    copies.filter_map(|it| topic_name(image, it)).filter(|name| name != source).collect()
+}
+
+/// Returns the topics that the receipt of an erasure must name, also those that its user may not describe.
+pub(crate) fn remaining_copies(image: &Image, request: &EraseRecordsRequest) -> Vec<String> {
+    let mut topics = copy_topics(image, &request.topic_name);
+    topics.extend(request.dead_letter_topics.iter().cloned());
+    for covered in &request.covered_topics {
+        topics.remove(covered);
+    }
+    topics.into_iter().collect()
+}
+
+fn resource(topic: &Topic) -> ConfigResource {
+    ConfigResource { resource_type: ResourceType::COPY, name: topic.id.to_string() }
+}
+
+fn topic_name(image: &Image, copy: &ConfigResource) -> Option<String> {
+    Some(image.topics.by_id(copy.name.parse().ok()?)?.name.to_string())
+}
+
+fn sources<'a>(image: &'a Image, copy: &'a ConfigResource) -> BTreeSet<&'a str> {
+    image.configs.of(copy).map(|(name, _)| name).collect()
+}
+
+fn record(copy: &ConfigResource, source: &str, is_registered: bool) -> MetadataRecord {
+    ConfigRecord {
+        resource_type: ResourceType::COPY.0,
+        resource_name: copy.name.clone(),
+        name: source.to_owned(),
+        value: is_registered.then(|| true.to_string()),
+    }
+    .into()
+}
