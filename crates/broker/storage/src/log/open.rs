@@ -160,7 +160,9 @@ fn load(
     let snapshot =
         newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, &bases), files.was_compacted);
     let is_segment = |offset: i64| bases.iter().any(|(base, _)| *base == offset);
-    let snapshot_offset = snapshot.as_ref().map_or(files.log_start, |(offset, _)| *offset);
+    // A producer can still retry a batch below the log start offset.
+    let first_offset = bases.first().map_or(files.log_start, |(base, _)| files.log_start.min(*base));
+    let snapshot_offset = snapshot.as_ref().map_or(first_offset, |(offset, _)| *offset);
     let mut loaded = Loaded {
         segments: Vec::with_capacity(bases.len()),
         unsynced: Vec::new(),

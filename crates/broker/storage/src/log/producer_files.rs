@@ -188,7 +188,7 @@ impl Log {
         let segments = self.segments.read().clone();
         let (start, mut producers) =
             newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, &segments, is_compacted)
-                .unwrap_or((self.log_start_offset(), Producers::default()));
+                .unwrap_or((first.min(self.log_start_offset()), Producers::default()));
         self.for_each_batch(start, end_offset, &mut |header, bytes| {
             producers.record(header, stored_marker(header, bytes));
         })?;

@@ -94,7 +94,10 @@ impl Log {
 
     /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. No batch can restore it later.
     pub(super) fn keep_producers_at(&self, offset: i64) -> Result<(), StorageError> {
-        if offset <= self.log_start_offset() || self.partition_dir.load_snapshot(offset).is_some() {
+        // The start of a follower rises before its retention removes the segments.
+        let is_later_segment = self.segments.read().iter().skip(1).any(|segment| segment.base_offset() == offset);
+        let removes_batches = is_later_segment || offset > self.log_start_offset();
+        if !removes_batches || self.partition_dir.load_snapshot(offset).is_some() {
             return Ok(());
         }
         let bytes = PendingSnapshot::at_roll(offset, &self.rebuild_producers(offset)?).encode(&self.partition_dir);

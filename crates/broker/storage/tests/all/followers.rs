@@ -435,6 +435,18 @@ fn a_restarted_leader_finds_committed_batches_that_its_snapshot_lacks() {
 }
 
 #[sim::test]
+fn a_truncation_keeps_the_producers_below_the_log_start_offset() {
+    let (dir, _) = open(&SimDisk::new(), 1).unwrap();
+    let log = follower(&dir, 5);
+    log.append_fetched([fetched(0, 0, 1), fetched(1, 2, 1)].concat().into(), 5).unwrap().wait().unwrap();
+    log.raise_high_watermark(2);
+    log.advance_log_start(2).unwrap();
+    log.truncate(2, 5).unwrap();
+    log.lead_followers(6).unwrap();
+    assert!(log.append(fetched(0, 0, -1), AppendInfo { leader_epoch: 6, ..info() }).unwrap().duplicate);
+}
+
+#[sim::test]
 fn a_new_leader_finds_the_batches_of_each_former_leader() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = follower(&dir, 5);
