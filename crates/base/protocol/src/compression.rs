@@ -12,6 +12,9 @@ use std::io::{self, Read};
 
 use thiserror::Error;
 
+/// A rebuilt batch may grow to this size, which fits each journal and the default limits of clients.
+const HARMLESS_BYTES: usize = 512 << 10;
+
 /// A compression type, as in the lowest three bits of a batch's attributes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[repr(u8)]
@@ -115,14 +118,24 @@ pub fn compress(compressor: impl Into<Compressor>, data: &[u8]) -> Result<Vec<u8
 }
 
 /// Compresses bytes in the format of the compressed bytes `model`. `@platformatic/kafka` reads Snappy only without a frame.
+///
+/// The producer can have used a higher level or a longer window. So a large result that exceeds the model gets further attempts.
 pub(crate) fn compress_like(
     compression: Compression,
     model: Option<&[u8]>,
     data: &[u8],
 ) -> Result<Vec<u8>, CompressionError> {
-    match model.filter(|_| compression == Compression::Snappy) {
-        Some(model) => snappy::compress_like(model, data).map_err(|error| corrupt(compression, &error)),
-        None => compress(compression, data),
+    let failed = |error: io::Error| corrupt(compression, &error);
+    let Some(model) = model else { return compress(compression, data) };
+    if compression == Compression::Snappy {
+        return snappy::compress_like(model, data).map_err(failed);
+    }
+    let wanted_bytes = model.len().max(HARMLESS_BYTES);
+    let usual = compress(compression, data)?;
+    match compression {
+        _ if usual.len() <= wanted_bytes => Ok(usual),
+        Compression::Zstd => zstandard::compress_tightly(data, wanted_bytes).map_err(failed),
+        _ => compress(Compressor { compression, level: Some(i32::MAX) }, data),
     }
 }
 

@@ -21,6 +21,9 @@ impl EraseRecordsRequest {
 }
 
 impl ConfirmErasureRequest {
+    /// The controller accepts this many `erasure_ids` with any texts.
+    pub const ERASURES_AT_ONCE: usize = 100;
+
     /// Returns the request that registers a copy from one topic to another. A client has the `node_id` -1.
     pub fn of_copy(node_id: i32, source: &str, target: &str) -> ConfirmErasureRequest {
         ConfirmErasureRequest { node_id, copy_source: source.into(), copy_target: target.into(), ..Default::default() }

@@ -1,8 +1,8 @@
 //! The list of erasures, and their receipts.
 
-use client::erasure::{Place, Receipt, State};
+use client::erasure::{Pages, Place, Receipt, State};
 use protocol::Uuid;
-use protocol::messages::DescribeErasuresRequest;
+use protocol::messages::{DescribeErasuresRequest, DescribeErasuresResponse};
 
 use crate::prelude::*;
 use crate::texts::translate;
@@ -35,25 +35,40 @@ struct ErasureList {
     paging: Paging,
 }
 
-/// Returns one receipt with its entries, or all receipts for the id zero.
-async fn describe(cx: &Context, erasure_id: Uuid) -> Result<impl ExactSizeIterator<Item = ErasureReceipt> + use<>> {
-    let response = send(cx, &DescribeErasuresRequest { erasure_id, include_entries: !erasure_id.is_zero() }).await?;
+async fn describe(cx: &Context, request: &DescribeErasuresRequest) -> Result<DescribeErasuresResponse> {
+    let response = send(cx, request).await?;
     check(&t!(cx, "The receipts are not available."), response.error_code, response.error_message.as_deref())?;
-    let flags: String = cx.connection().iter().map(|word| format!(" {}", config::shell_word(word))).collect();
-    Ok(response.erasures.into_iter().rev().map(move |erasure| ErasureReceipt(Receipt::new(&erasure, &flags))))
+    Ok(response)
 }
 
+async fn receipt(cx: &Context, erasure_id: Uuid, include_entries: bool) -> Result<Option<ErasureReceipt>> {
+    let response = describe(cx, &DescribeErasuresRequest { erasure_id, include_entries, ..Default::default() }).await?;
+    let flags: String = cx.connection().iter().map(|word| format!(" {}", config::shell_word(word))).collect();
+    Ok(response.erasures.first().map(|erasure| ErasureReceipt(Receipt::new(erasure, &flags))))
+}
+
+/// Keeps only the times and ids of all erasures, because each viewer's list is in the memory of the broker.
 async fn list(cx: Context, query: Query) -> Result<ErasureList> {
-    let all = describe(&cx, Uuid::ZERO).await?;
+    let (mut pages, mut all) = (Pages::new(Uuid::ZERO, false), Vec::new());
+    while let Some(request) = pages.request() {
+        let mut response = describe(&cx, request).await?;
+        all.extend(response.erasures.drain(..).map(|it| (it.request.time_ms, it.request.erasure_id)));
+        pages.accept(response);
+    }
+    all.sort_unstable();
     let paging = Paging::new(all.len(), query.from, query.limit);
-    Ok(ErasureList { erasures: all.take(paging.to).skip(paging.from - 1).collect(), paging })
+    let mut erasures = Vec::new();
+    for (_, id) in all.into_iter().rev().take(paging.to).skip(paging.from - 1) {
+        erasures.extend(receipt(&cx, id, false).await?);
+    }
+    Ok(ErasureList { erasures, paging })
 }
 
 async fn get(cx: Context, _: NoInput) -> Result<ErasureReceipt> {
     let unknown =
         || Error::not_found(t!(cx, "There is no such erasure. [Show all erasures](url)", url = urls::erasures()));
     let id = cx.name().parse().ok().filter(|id: &Uuid| !id.is_zero()).ok_or_else(unknown)?;
-    describe(&cx, id).await?.next().ok_or_else(unknown)
+    receipt(&cx, id, true).await?.ok_or_else(unknown)
 }
 
 fn list_page(cx: &Context, list: &ErasureList) -> Page {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use client::erasure::Pages;
 use client::{ClientError, Cluster, Connection};
 use protocol::messages::metadata_response::MetadataResponseBroker;
 use protocol::messages::{ConfirmErasureRequest, DescribeErasuresRequest, DescribedErasure, ErasurePlace};
@@ -111,8 +112,15 @@ async fn describe(broker: &Connection, erasure_id: Uuid) -> std::result::Result<
     if broker.version::<DescribeErasuresRequest>(0).is_err() {
         return Ok(Vec::new());
     }
-    let response = broker.call(&DescribeErasuresRequest { erasure_id, include_entries: !erasure_id.is_zero() }).await?;
-    if response.error_code == 0 { Ok(response.erasures) } else { Err(ClientError::refused(response.error_code.into())) }
+    let mut pages = Pages::new(erasure_id, !erasure_id.is_zero());
+    while let Some(request) = pages.request() {
+        let response = broker.call(request).await?;
+        if response.error_code != 0 {
+            return Err(ClientError::refused(response.error_code.into()));
+        }
+        pages.accept(response);
+    }
+    Ok(pages.finish())
 }
 
 /// Deletes the old files of the erasures whose grace has ended. Returns the time at which the grace of each applied erasure ends,

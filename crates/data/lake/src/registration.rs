@@ -81,7 +81,11 @@ async fn send(cluster: &mut Cluster, topic: &str, location: &str) -> std::result
     }
     let (new_table, location) = (topic.to_owned(), location.to_owned());
     let request = ConfirmErasureRequest { node_id: ErasurePlace::TABLE, new_table, location, ..Default::default() };
-    Ok(cluster.call_any(&request).await?.error_code.into())
+    let response = cluster.call_any(&request).await?;
+    match ErrorCode::from(response.error_code) {
+        code @ ErrorCode::PolicyViolation => Err(ClientError::Refused { code, message: response.error_message }),
+        code => Ok(code),
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! Erasures of single records: their acceptance, confirmations, completion and expiry. All times are milliseconds since 1970.
 
-use std::collections::BTreeSet;
+mod dropping;
+mod room;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::keys::topic::YEOUL_TABLE_ENABLE;
@@ -13,35 +16,31 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Uuid};
 
+pub use self::dropping::drop_erasures;
+pub use self::room::Requester;
 use crate::brokers::check_epoch;
-use crate::{Context, Decision, RECORDS_MAX, Refusal, coordinator_topics};
+use crate::{Context, Decision, Refusal, coordinator_topics};
 
 /// So long after the completion, a broker that returns from a backup still erases the records again.
 const RETENTION_MS: i64 = 30 * 24 * 3_600_000;
-/// The limit for the erasures in the image. One decision can change them all.
-const ERASURES_MAX: usize = RECORDS_MAX;
-/// The limit for the entries of all erasures, which each node keeps in memory.
-const IMAGE_ENTRIES_MAX: usize = 1_000_000;
-/// The limit for registered tables, which outlive their topics. At this limit, each topic counts as having a table.
-const TABLES_MAX: usize = 100_000;
-/// The limit for the named locations of a table. Each is a setting of its [`ResourceType::TABLE`].
+/// The limit for the named locations of a table. Each is a setting of its [`ResourceType::TABLE`], with its principal as the value.
 const LOCATIONS_MAX: usize = 8;
 const LOCATION_BYTES_MAX: usize = 500;
 /// Stands for the locations beyond these limits. No lake confirms it. A refusal would let any reader stop the lake.
 const FURTHER_LOCATIONS: &str = "further-locations";
 /// Longer principals and obstacles are cut.
 const TEXT_BYTES_MAX: usize = 1000;
-/// The limit for the memory of a list of groups, topics or directories. Longer lists are cut.
-const LIST_BYTES_MAX: usize = 4096;
+/// The limit for the texts that one confirmation writes. Each of its erasures gets a copy.
+const CONFIRMATION_BYTES_MAX: usize = 1 << 20;
 
 /// Decides EraseRecords of a principal. A repeated request succeeds without records. A request that only validates needs no entries.
 pub fn erase_records(
     context: &Context<'_>,
     request: &EraseRecordsRequest,
-    principal: &str,
+    requester: Requester<'_>,
     now_ms: i64,
 ) -> Decision<EraseRecordsResponse> {
-    accept(context, request, principal, now_ms).unwrap_or_else(|Refusal { error, message }| {
+    accept(context, request, requester, now_ms).unwrap_or_else(|Refusal { error, message }| {
         let (error_code, error_message) = (error.code(), Some(message));
         Decision::unchanged(EraseRecordsResponse { error_code, error_message, ..Default::default() })
     })
@@ -50,29 +49,59 @@ pub fn erase_records(
 fn accept(
     context: &Context<'_>,
     request: &EraseRecordsRequest,
-    principal: &str,
+    requester: Requester<'_>,
     now_ms: i64,
 ) -> Result<Decision<EraseRecordsResponse>, Refusal> {
     let image = context.image;
     if let Some(known) = image.erasures.get(request.erasure_id) {
         return check_repetition(&known.request, request).map(|()| Decision::unchanged(acceptance(context, request)));
     }
-    check_form(request)?;
+    let topic = check_request(image, request)?;
     let dead_letter_topics = crate::copies::remaining_copies(image, request);
     let request = &EraseRecordsRequest { dead_letter_topics, ..request.clone() };
-    let topic = find_topic(image, request)?;
-    request.entries.iter().try_for_each(|entry| check_entry(topic, entry))?;
     check_nodes(image, context.config)?;
-    check_room(image, request.entries.len())?;
+    room::check_erasure(image, requester, request.entries.len())?;
     let reply = acceptance(context, request);
     if request.validate_only {
         return Ok(Decision::unchanged(reply));
     }
-    let record = ErasureRecord { waits_for_table: reply.has_table, ..new_record(request, principal, now_ms) };
+    let record = ErasureRecord { waits_for_table: reply.has_table, ..new_record(image, request, requester, now_ms) };
     let places = change(&record, first_places(image, &record), None);
     let level = FeatureLevelRecord { name: ERASURE_VERSION.to_owned(), feature_level: 1 };
     let records = reply.raised_feature.then(|| level.into()).into_iter().chain([record.into(), places]);
     Ok(Decision { records: records.chain(new_epochs(topic, &request.entries)).collect(), reply })
+}
+
+fn check_request<'a>(image: &'a Image, request: &EraseRecordsRequest) -> Result<&'a Topic, Refusal> {
+    check_form(request)?;
+    let topic = find_topic(image, request)?;
+    request.entries.iter().try_for_each(|entry| check_entry(topic, entry))?;
+    Ok(topic)
+}
+
+/// Returns for each partition the highest offset that a future record could match. The broker must check that it exists.
+///
+/// An entry of an earlier epoch cannot match a future record, and an entry of a key ends its epoch.
+///
+/// # Errors
+/// The request does not fit this image.
+pub fn offsets_to_check(image: &Image, request: &EraseRecordsRequest) -> Result<BTreeMap<i32, i64>, Refusal> {
+    let mut highest = BTreeMap::new();
+    if request.entries.is_empty() {
+        return Ok(highest);
+    }
+    if let Some(known) = image.erasures.get(request.erasure_id) {
+        return check_repetition(&known.request, request).map(|()| highest);
+    }
+    let topic = check_request(image, request)?;
+    for entry in request.entries.iter().filter(|entry| entry.key_hash.is_zero()) {
+        let current_epoch = topic.partition(entry.partition).map(|known| known.leader_epoch);
+        if entry.leader_epoch < 0 || Some(entry.leader_epoch) == current_epoch {
+            let offset = highest.entry(entry.partition).or_insert(0);
+            *offset = entry.offset.max(*offset);
+        }
+    }
+    Ok(highest)
 }
 
 /// Returns the records that add an erasure of a lost cluster to its restored topic. The new nodes confirm it again.
@@ -93,7 +122,7 @@ pub(crate) fn import(context: &Context<'_>, old: &ErasureRecord) -> Result<Vec<M
     if context.image.erasures.get(erasure_id).is_none() && context.image.tiers.generation(topic_id) != restored {
         return invalid("Only a restored topic can import an erasure.");
     }
-    accept(context, &request, &old.principal, old.time_ms).map(|decision| decision.records)
+    accept(context, &request, Requester::administrator(&old.principal), old.time_ms).map(|decision| decision.records)
 }
 
 /// Ends the current leader epoch of each key's partition. Otherwise an offset beyond the log's end would match later records of the key.
@@ -115,36 +144,53 @@ fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseReco
         raised_feature: context.image.features.level(ERASURE_VERSION) == 0,
         is_compacted: TopicConfig::resolve(context.config, &overrides).cleanup_policy.compact,
         has_table: configs.of_topic(&request.topic_name).get(YEOUL_TABLE_ENABLE) == Some(true)
-            || is_registered(context.image, &request.topic_name),
+            || !locations(context.image, &request.topic_name).is_empty(),
         ..Default::default()
     }
 }
 
-fn is_registered(image: &Image, topic: &str) -> bool {
-    !locations(image, topic).is_empty() || image.configs.of_type(ResourceType::TABLE).count() >= TABLES_MAX
+/// Returns each location of a topic's table, with the principal that has registered it.
+fn registrations(image: &Image, topic: &str) -> Vec<(String, String)> {
+    // Earlier builds stored `true`.
+    let principal = |value: &str| if value == "true" { "an unknown user".to_owned() } else { value.to_owned() };
+    let table = ConfigResource::table(topic);
+    image.configs.of(&table).map(|(location, value)| (location.to_owned(), principal(value))).collect()
 }
 
 fn locations(image: &Image, topic: &str) -> Vec<String> {
-    let table = ConfigResource { resource_type: ResourceType::TABLE, name: topic.to_owned() };
-    image.configs.of(&table).map(|(location, _)| location.to_owned()).collect()
+    registrations(image, topic).into_iter().map(|(location, _)| location).collect()
 }
 
 fn missing_locations(image: &Image, topic: &str, place: &ErasurePlace) -> Vec<String> {
     locations(image, topic).into_iter().filter(|location| !place.is_confirmed_at(location)).collect()
 }
 
-fn location_record(topic: &str, location: &str, is_registered: bool) -> MetadataRecord {
-    let (resource_name, name, value) = (topic.to_owned(), location.to_owned(), is_registered.then(|| true.to_string()));
+/// Without a principal, the record removes the registration.
+fn location_record(topic: &str, location: &str, principal: Option<&str>) -> MetadataRecord {
+    let (resource_name, name, value) = (topic.to_owned(), location.to_owned(), principal.map(cut));
     ConfigRecord { resource_type: ResourceType::TABLE.0, resource_name, name, value }.into()
 }
 
 /// Returns the name under which to register a location, or `None` if it needs no record.
-fn new_location<'a>(image: &Image, topic: &str, location: &'a str) -> Option<&'a str> {
-    let known = locations(image, topic);
+fn new_location<'a>(
+    image: &Image,
+    topic: &str,
+    location: &'a str,
+    requester: Requester<'_>,
+) -> Result<Option<&'a str>, Refusal> {
+    let known = registrations(image, topic);
     let is_printable = (1..=LOCATION_BYTES_MAX).contains(&location.len()) && !location.contains(char::is_control);
-    let name = if is_printable && known.len() < LOCATIONS_MAX { location } else { FURTHER_LOCATIONS };
-    let has_room = !known.is_empty() || !is_registered(image, topic);
-    (has_room && !known.iter().any(|it| it == location || it == name)).then_some(name)
+    let has_room = requester.room(LOCATIONS_MAX, known.iter().map(|(_, principal)| (principal.as_str(), 1))) > 0;
+    let name = if is_printable && has_room { location } else { FURTHER_LOCATIONS };
+    if known.iter().any(|(it, _)| it == location || it == name) {
+        return Ok(None);
+    }
+    room::check_table(image, requester, topic, name).map(|()| Some(name))
+}
+
+fn refused(Refusal { error, message }: Refusal) -> Decision<ConfirmErasureResponse> {
+    let (error_code, error_message) = (error.code(), Some(message));
+    Decision::unchanged(ConfirmErasureResponse { error_code, error_message, ..Default::default() })
 }
 
 /// Decides a ConfirmErasure with `new_table`. All pending and later erasures of topics with this name then wait for this location.
@@ -155,20 +201,23 @@ pub fn register_table(
     config: &BrokerConfig,
     topic: &str,
     location: &str,
+    requester: Requester<'_>,
 ) -> Decision<ConfirmErasureResponse> {
-    let reply = |error: ErrorCode| ConfirmErasureResponse { error_code: error.code(), error_message: None };
-    match check_nodes(image, config).map(|()| new_location(image, topic, location)) {
-        Err(refusal) => Decision::unchanged(reply(refusal.error)),
+    let reply = |error: ErrorCode| ConfirmErasureResponse { error_code: error.code(), ..Default::default() };
+    match check_nodes(image, config).and_then(|()| new_location(image, topic, location, requester)) {
+        Err(refusal) => refused(refusal),
         Ok(None) => Decision::unchanged(reply(ErrorCode::None)),
         Ok(_) if image.topics.by_name(topic).is_none() => {
             Decision::unchanged(reply(ErrorCode::UnknownTopicOrPartition))
         }
-        Ok(Some(name)) => Decision { records: registration(image, topic, name), reply: reply(ErrorCode::None) },
+        Ok(Some(name)) => {
+            Decision { records: registration(image, topic, name, requester.principal), reply: reply(ErrorCode::None) }
+        }
     }
 }
 
 /// A broker with late metadata can still send the records of a pending erasure to the new table.
-fn registration(image: &Image, topic: &str, location: &str) -> Vec<MetadataRecord> {
+fn registration(image: &Image, topic: &str, location: &str, principal: &str) -> Vec<MetadataRecord> {
     let pending = image.erasures.iter().filter(|it| it.request.topic_name == topic && it.completed_ms.is_none());
     let changes = pending.filter_map(|erasure| {
         let confirmed_locations = match erasure.places.get(&ErasurePlace::TABLE) {
@@ -177,7 +226,7 @@ fn registration(image: &Image, topic: &str, location: &str) -> Vec<MetadataRecor
         };
         Some(change(&erasure.request, vec![pending_table(confirmed_locations)], None))
     });
-    changes.chain([location_record(topic, location, true)]).collect()
+    changes.chain([location_record(topic, location, Some(principal))]).collect()
 }
 
 fn pending_table(confirmed_locations: Vec<Uuid>) -> ErasurePlace {
@@ -255,28 +304,17 @@ fn check_nodes(image: &Image, config: &BrokerConfig) -> Result<(), Refusal> {
     obstacle.map_or(Ok(()), |message| Err(Refusal::new(ErrorCode::UnsupportedVersion, message)))
 }
 
-fn check_room(image: &Image, new_entries: usize) -> Result<(), Refusal> {
-    let erasures = image.erasures.iter().count();
-    let entries: usize = image.erasures.iter().map(|erasure| erasure.request.entries.len()).sum();
-    if erasures < ERASURES_MAX && entries + new_entries <= IMAGE_ENTRIES_MAX {
-        return Ok(());
-    }
-    let message = format!(
-        "The cluster has {erasures} erasures with {entries} records, and its limits are {ERASURES_MAX} and {IMAGE_ENTRIES_MAX}. \
-         An erasure expires 30 days after its completion. To drop all erasures with their receipts, run \
-         `yeoul features --bootstrap-server BROKER disable --feature {ERASURE_VERSION}`."
-    );
-    Err(Refusal::new(ErrorCode::PolicyViolation, message))
-}
-
-fn new_record(request: &EraseRecordsRequest, principal: &str, time_ms: i64) -> ErasureRecord {
-    let (passed_groups, dead_letter_topics) = (cut_list(&request.passed_groups), cut_list(&request.dead_letter_topics));
+fn new_record(image: &Image, request: &EraseRecordsRequest, requester: Requester<'_>, time_ms: i64) -> ErasureRecord {
+    let bytes_max =
+        room::list_bytes_max(image, requester, request.passed_groups.iter().chain(&request.dead_letter_topics));
+    let passed_groups = cut_list(&request.passed_groups, bytes_max);
+    let dead_letter_topics = cut_list(&request.dead_letter_topics, bytes_max);
     let is_uncut = passed_groups == request.passed_groups && dead_letter_topics == request.dead_letter_topics;
     ErasureRecord {
         erasure_id: request.erasure_id,
         topic_id: request.topic_id,
         topic_name: request.topic_name.clone(),
-        principal: cut(principal),
+        principal: cut(requester.principal),
         time_ms,
         reason: request.reason.clone(),
         waits_for_table: false,
@@ -291,9 +329,9 @@ fn cut(text: &str) -> String {
     text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
 }
 
-fn cut_list(names: &[String]) -> Vec<String> {
-    let fitting = names.iter().scan(LIST_BYTES_MAX, |room, name| {
-        *room = room.checked_sub(size_of::<String>() + name.len())?;
+fn cut_list(names: &[String], bytes_max: usize) -> Vec<String> {
+    let fitting = names.iter().scan(bytes_max, |room, name| {
+        *room = room.checked_sub(room::name_bytes(name))?;
         Some(name.clone())
     });
     fitting.collect()
@@ -368,35 +406,59 @@ fn change(record: &ErasureRecord, places: Vec<ErasurePlace>, completed_ms: Optio
 pub fn confirm_erasure(
     image: &Image,
     request: &ConfirmErasureRequest,
-    principal: &str,
+    requester: Requester<'_>,
     now_ms: i64,
 ) -> Decision<ConfirmErasureResponse> {
-    let forgotten = match check_confirmation(image, request).and_then(|()| forget_location(image, request)) {
-        Ok(record) => record,
-        Err(Refusal { error, message }) => {
-            return Decision::unchanged(ConfirmErasureResponse {
-                error_code: error.code(),
-                error_message: Some(message),
-            });
-        }
-    };
-    let place = reported_place(image, request, principal, now_ms);
-    let ids: BTreeSet<_> = request.erasure_ids.iter().copied().collect();
-    let erasures = ids.iter().filter_map(|id| image.erasures.get(*id));
-    let revealed = erasures.clone().filter(|_| reveals_table(&place, &request.location)).filter_map(|erasure| {
-        let topic = &erasure.request.topic_name;
-        Some(location_record(topic, new_location(image, topic, &request.location)?, true))
-    });
-    let changes = erasures.filter_map(|erasure| {
-        let place = match place.node_id {
-            ErasurePlace::TABLE => table_after(image, erasure, place.clone(), &request.location)?,
-            ErasurePlace::TIER => tier_after(image, erasure, request, &place)?,
-            _ => is_news(erasure, &place).then(|| place.clone())?,
+    let accepted = |records| Decision { records, reply: ConfirmErasureResponse::default() };
+    confirmation(image, request, requester, now_ms).map_or_else(refused, accepted)
+}
+
+fn confirmation(
+    image: &Image,
+    request: &ConfirmErasureRequest,
+    requester: Requester<'_>,
+    now_ms: i64,
+) -> Result<Vec<MetadataRecord>, Refusal> {
+    check_confirmation(image, request)?;
+    let reported = reported_place(image, request, requester.principal, now_ms);
+    let ids = BTreeSet::from_iter(&request.erasure_ids);
+    let erasures = Vec::from_iter(ids.into_iter().filter_map(|id| image.erasures.get(*id)));
+    let (mut records, mut text_bytes) = (Vec::new(), 0);
+    for erasure in &erasures {
+        let place = match reported.node_id {
+            ErasurePlace::TABLE => table_after(image, erasure, reported.clone(), &request.location),
+            ErasurePlace::TIER => tier_after(image, erasure, request, &reported),
+            _ => is_news(erasure, &reported).then(|| reported.clone()),
         };
+        let Some(place) = place else { continue };
+        text_bytes += place.obstacle.len() + room::list_bytes(&place.strays);
+        if text_bytes > CONFIRMATION_BYTES_MAX {
+            let count = ConfirmErasureRequest::ERASURES_AT_ONCE;
+            return invalid(format!("The confirmation is too large. Send it for {count} erasures at a time."));
+        }
         let completed_ms = erasure.completed_ms.filter(|_| !place.is_pending());
-        Some(change(&erasure.request, vec![place], completed_ms))
-    });
-    Decision { records: changes.chain(revealed).chain(forgotten).collect(), reply: ConfirmErasureResponse::default() }
+        records.push(change(&erasure.request, vec![place], completed_ms));
+    }
+    if reveals_table(&reported, &request.location) {
+        records.extend(reveal_location(image, &erasures, &request.location, requester)?);
+    }
+    records.extend(forget_location(image, request)?);
+    Ok(records)
+}
+
+fn reveal_location(
+    image: &Image,
+    erasures: &[&Erasure],
+    location: &str,
+    requester: Requester<'_>,
+) -> Result<Option<MetadataRecord>, Refusal> {
+    let Some(topic) = erasures.first().map(|first| &first.request.topic_name) else { return Ok(None) };
+    if erasures.iter().any(|erasure| erasure.request.topic_name != *topic) {
+        return invalid("An obstacle with a location is about one table. Send a request for each topic.");
+    }
+    // Without room for the registration, the obstacle must still keep the erasures pending.
+    let name = new_location(image, topic, location, requester).unwrap_or(None);
+    Ok(name.map(|name| location_record(topic, name, Some(requester.principal))))
 }
 
 /// A table can lack its registration. A lake names its location in an obstacle only if it has found the table there.
@@ -431,7 +493,7 @@ fn forget_location(image: &Image, request: &ConfirmErasureRequest) -> Result<Opt
     let id = request.erasure_ids.first().filter(|_| request.skips_table && !request.location.is_empty());
     let Some(topic) = id.and_then(|id| Some(&image.erasures.get(*id)?.request.topic_name)) else { return Ok(None) };
     match locations(image, topic).contains(&request.location) {
-        true => Ok(Some(location_record(topic, &request.location, false))),
+        true => Ok(Some(location_record(topic, &request.location, None))),
         false => invalid(format!("Topic {topic} has no table at this location. Copy the location from the receipt.")),
     }
 }
@@ -459,11 +521,16 @@ fn reported_place(image: &Image, request: &ConfirmErasureRequest, principal: &st
         (false, "") => (ErasurePlace::ERASED, now_ms, String::new()),
         (false, obstacle) => (ErasurePlace::PENDING, -1, cut(obstacle)),
     };
-    let mut strays = cut_list(&request.strays);
-    let omitted = request.strays.len() - strays.len();
-    strays.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    let strays = if request.node_id >= 0 { cut_strays(image, &request.strays) } else { Vec::new() };
     let is_witness = image.cluster.witness() == Some(request.node_id);
     ErasurePlace { node_id: request.node_id, is_witness, state, time_ms, obstacle, strays, ..Default::default() }
+}
+
+fn cut_strays(image: &Image, all: &[String]) -> Vec<String> {
+    let mut strays = cut_list(all, room::list_bytes_max(image, Requester::NODE, all));
+    let omitted = all.len() - strays.len();
+    strays.extend((omitted > 0).then(|| format!("and {omitted} more")));
+    strays
 }
 
 fn is_news(erasure: &Erasure, reported: &ErasurePlace) -> bool {
@@ -576,6 +643,11 @@ fn explain_table(image: &Image, record: &ErasureRecord, mut place: ErasurePlace,
              `yeoul lake drop --location LOCATION --topic {topic} --execute`, and run \
              `yeoul erase --bootstrap-server BROKER --status {id} --skip-table{forget}`."
         );
+    }
+    for (location, principal) in registrations(image, topic).iter().filter(|(it, _)| missing.contains(it)) {
+        let stop = if place.obstacle.ends_with('.') { "" } else { "." };
+        let table = if shows_paths && missing.len() > 1 { format!("`{location}`") } else { "The table".to_owned() };
+        place.obstacle += &format!("{stop} {table} was registered by {principal}.");
     }
     place
 }

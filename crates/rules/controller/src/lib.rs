@@ -111,7 +111,8 @@ pub use directories::{
 pub use disk_health::DiskHealth;
 pub use elections::{elect_leaders, empty_leader};
 pub use erasures::{
-    confirm_erasure, describe_erasure, erase_records, partitions_to_rewrite, register_table, settle_erasures,
+    Requester, confirm_erasure, describe_erasure, drop_erasures, erase_records, offsets_to_check,
+    partitions_to_rewrite, register_table, settle_erasures,
 };
 pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};

@@ -47,6 +47,11 @@ impl ConfigResource {
         ConfigResource { resource_type: ResourceType::TOPIC, name: name.into() }
     }
 
+    /// Returns the resource for the lake's table of a topic.
+    pub fn table(topic: impl Into<String>) -> ConfigResource {
+        ConfigResource { resource_type: ResourceType::TABLE, name: topic.into() }
+    }
+
     /// Returns the resource for a broker.
     pub fn broker(id: i32) -> ConfigResource {
         ConfigResource { resource_type: ResourceType::BROKER, name: id.to_string() }

@@ -49,6 +49,11 @@ impl Erasures {
         self.by_id.values()
     }
 
+    /// Returns the erasures from this id on, ordered by id.
+    pub fn iter_from(&self, first: Uuid) -> impl Iterator<Item = &Erasure> {
+        self.by_id.range(first..).map(|(_, erasure)| erasure)
+    }
+
     /// Returns an erasure by its id.
     pub fn get(&self, erasure_id: Uuid) -> Option<&Erasure> {
         self.by_id.get(&erasure_id)

@@ -25,6 +25,11 @@ impl Schedule {
         self.swept = Some((now_ms, pause_ms.min(SWEEP_PAUSE_MS_MAX)));
     }
 
+    /// Returns to the first pause, because a late write can now bring erased records back.
+    pub fn note_erasure(&mut self, first_pause_ms: i64, now_ms: i64) {
+        self.swept = self.swept.map(|_| (now_ms, first_pause_ms));
+    }
+
     /// Notes that an operation may have left files.
     pub fn note_failure(&mut self) {
         self.swept = None;

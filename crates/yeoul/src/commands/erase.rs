@@ -1,5 +1,6 @@
 //! `yeoul erase`: selects single records, requests their erasure, and shows the receipts.
 
+mod dropping;
 mod key;
 mod offsets_file;
 mod requests;
@@ -97,6 +98,14 @@ pub struct EraseArgs {
     #[arg(long, value_name = "LOCATION", requires = "skip_table", conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list"])]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     forget_location: Option<String>,
+    /// Drop the erasures of --topic with their receipts, to make room for others. The records stay erased. Without --execute, it only
+    /// counts them. Needs Alter on the cluster
+    #[arg(long, group = "action", requires = "topic")]
+    #[arg(conflicts_with_all = ["partition", "reused_offsets", "reason", "wait", "skip_table", "forget_location"])]
+    drop_receipts: bool,
+    /// With --drop-receipts: later erasures no longer wait for the topic's registered tables. Drop these tables first
+    #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list", "status"])]
+    forget_tables: bool,
     #[command(flatten)]
     form: Form,
     #[command(flatten)]
@@ -135,6 +144,7 @@ pub fn run(args: &EraseArgs) -> Result<(), Failure> {
         let mut client = Client::connect(&args.brokers, &args.registry).await?;
         match args.status {
             Some(id) => status(args, &mut client, id).await,
+            None if args.drop_receipts => dropping::run(args, &mut client).await,
             None if args.list => list(args, &mut client).await,
             None => erase(args, &mut client, offsets).await,
         }

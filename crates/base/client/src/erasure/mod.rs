@@ -8,6 +8,7 @@
 //! The caller sends these requests, because the console has no connections.
 
 mod copies;
+mod pages;
 mod readers;
 mod receipt;
 mod scan;
@@ -15,6 +16,7 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
+pub use pages::Pages;
 pub use readers::{Readers, Transport};
 pub use receipt::{Place, Receipt, ReceiptEntry, State, utc, with_flags};
 pub use scan::{Scan, Wanted};

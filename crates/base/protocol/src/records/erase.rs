@@ -1,6 +1,6 @@
 //! Removes erased records from batches. Each header stays, so offsets, sequence numbers and transactions do not change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -27,10 +27,10 @@ pub fn key_hash(topic_id: Uuid, key: &[u8]) -> Uuid {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErasedRecords {
     topic_id: Uuid,
-    /// Offset, timestamp and leader epoch.
-    records: BTreeSet<(i64, i64, i32)>,
-    /// Key hash, last offset and last leader epoch.
-    keys: BTreeSet<(Uuid, i64, i32)>,
+    /// Offset, timestamp and leader epoch, sorted. A tree would need twice the memory.
+    records: Vec<(i64, i64, i32)>,
+    /// Key hash, last offset and last leader epoch, sorted.
+    keys: Vec<(Uuid, i64, i32)>,
     /// The offset after the last one in `keys`.
     keys_end: i64,
 }
@@ -40,6 +40,7 @@ impl ErasedRecords {
     pub fn new<'a>(topic_id: Uuid, entries: impl IntoIterator<Item = &'a ErasureEntry>) -> ErasedRecords {
         let mut erased = ErasedRecords { topic_id, ..ErasedRecords::default() };
         entries.into_iter().for_each(|entry| erased.add(entry));
+        erased.sort();
         erased
     }
 
@@ -52,21 +53,29 @@ impl ErasedRecords {
         for entry in entries {
             partitions.entry(entry.partition).or_insert_with(|| ErasedRecords::new(topic_id, [])).add(entry);
         }
+        partitions.values_mut().for_each(ErasedRecords::sort);
         partitions
     }
 
     fn add(&mut self, entry: &ErasureEntry) {
         if entry.key_hash.is_zero() {
-            self.records.insert((entry.offset, entry.timestamp, entry.leader_epoch));
+            self.records.push((entry.offset, entry.timestamp, entry.leader_epoch));
         } else {
-            self.keys.insert((entry.key_hash, entry.offset, entry.leader_epoch));
+            self.keys.push((entry.key_hash, entry.offset, entry.leader_epoch));
             self.keys_end = self.keys_end.max(entry.offset.saturating_add(1));
         }
     }
 
+    fn sort(&mut self) {
+        self.records.sort_unstable();
+        self.records.dedup();
+        self.keys.sort_unstable();
+        self.keys.dedup();
+    }
+
     /// Returns the first offset from this one on that can have an erased record.
     pub fn next_from(&self, offset: i64) -> Option<i64> {
-        let named = || self.records.range((offset, i64::MIN, i32::MIN)..).next().map(|(offset, ..)| *offset);
+        let named = || sorted_from(&self.records, (offset, i64::MIN, i32::MIN)).next().map(|(offset, ..)| *offset);
         Some(offset.max(0)).filter(|offset| *offset < self.keys_end).or_else(named)
     }
 
@@ -79,10 +88,11 @@ impl ErasedRecords {
     pub fn contains(&self, offset: i64, leader_epoch: Option<i32>, timestamp: i64, key: Option<&[u8]>) -> bool {
         let is_erased_key = |key| {
             let hash = key_hash(self.topic_id, key);
-            let mut later = self.keys.range((hash, offset, i32::MIN)..=(hash, i64::MAX, i32::MAX));
+            let mut later = sorted_from(&self.keys, (hash, offset, i32::MIN)).take_while(|(other, ..)| *other == hash);
             later.any(|(.., last_epoch)| leader_epoch <= Some(*last_epoch))
         };
-        let mut named = self.records.range((offset, timestamp, i32::MIN)..=(offset, timestamp, i32::MAX));
+        let mut named = sorted_from(&self.records, (offset, timestamp, i32::MIN))
+            .take_while(|it| **it <= (offset, timestamp, i32::MAX));
         named.any(|(.., epoch)| *epoch == NO_LEADER_EPOCH || leader_epoch.is_none_or(|own| own == *epoch))
             || (offset < self.keys_end && key.is_some_and(is_erased_key))
     }
@@ -131,4 +141,8 @@ impl ErasedRecords {
             _ => kept.rebuild(batch, &header, &payload, None).map(Some),
         }
     }
+}
+
+fn sorted_from<T: Ord + Copy>(sorted: &[T], first: T) -> std::slice::Iter<'_, T> {
+    sorted[sorted.partition_point(|item| *item < first)..].iter()
 }

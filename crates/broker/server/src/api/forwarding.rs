@@ -21,6 +21,11 @@ use crate::security::certificates;
 
 /// Handles the requests of an API that only the active controller decides.
 pub(super) trait Forwardable: Request<Response: Send + Sync> + Send + Sync + 'static {
+    /// Checks facts that the controller does not know. Returns the response if the request must not reach it.
+    fn early_refusal(&self, _: &Broker, _: &Call) -> impl Future<Output = Option<Self::Response>> + Send {
+        std::future::ready(None)
+    }
+
     /// Decides the request on the active controller.
     fn decide(&self, broker: &Broker, call: &Call) -> impl Future<Output = Result<Self::Response, ChangeError>> + Send;
 
@@ -67,6 +72,9 @@ impl<R: Forwardable> Handle for R {
 }
 
 async fn answer<R: Forwardable>(request: &R, broker: &Broker, call: &Call) -> R::Response {
+    if let Some(refusal) = request.early_refusal(broker, call).await {
+        return refusal;
+    }
     if broker.node.is_active_controller() {
         match request.decide(broker, call).await {
             Ok(response) => return response,

@@ -91,8 +91,9 @@ impl Node {
     /// Reports that this node has finished erasures, or why it cannot. After an error, repeat the call: a repetition changes nothing.
     pub(crate) async fn confirm_erasure(&self, request: ConfirmErasureRequest) -> Result<(), ErrorCode> {
         let now_ms = self.host.clock.now_ms();
-        let decided =
-            self.change_or_ask(&request, |context| controller::confirm_erasure(context.image, &request, "", now_ms));
+        let decided = self.change_or_ask(&request, |context| {
+            controller::confirm_erasure(context.image, &request, controller::Requester::NODE, now_ms)
+        });
         match ErrorCode::from(decided.await.map_err(|error| error.code())?.error_code) {
             ErrorCode::None => Ok(()),
             error => Err(error),

@@ -31,8 +31,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The controller learns only the obstacles that have lasted for about this time.
 const LASTING: Duration = Duration::from_millis(800);
-/// The erasures in one confirmation.
-const CONFIRMED_MAX: usize = 100;
 
 /// The erasures that the log directories obey.
 #[derive(Default)]
@@ -177,7 +175,7 @@ impl Eraser {
             }
         }
         for (outcome, ids) in groups {
-            for ids in ids.chunks(CONFIRMED_MAX) {
+            for ids in ids.chunks(ConfirmErasureRequest::ERASURES_AT_ONCE) {
                 if self.node.confirm_erasure(self.confirmation(ids, outcome)).await.is_err() {
                     return false;
                 }

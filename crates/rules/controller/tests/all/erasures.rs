@@ -14,6 +14,11 @@ const TOPIC: Uuid = Uuid([2; 16]);
 const TABLE: i32 = ErasurePlace::TABLE;
 const WITNESS: i32 = 3;
 const MONTH_MS: i64 = 30 * 24 * 3_600_000;
+const ALICE: Requester<'static> = Requester::administrator("User:alice");
+
+fn tenant(principal: &str) -> Requester<'_> {
+    Requester { principal, is_administrator: false }
+}
 
 fn node(broker_id: i32, fenced: bool) -> MetadataRecord {
     let feature = |(name, min_supported_version, max_supported_version): (&str, _, _)| BrokerFeature {
@@ -55,7 +60,7 @@ fn request() -> EraseRecordsRequest {
 }
 
 fn erase(cluster: &mut TestCluster, request: &EraseRecordsRequest) -> EraseRecordsResponse {
-    cluster.run(|context| erase_records(context, request, "User:alice", 0))
+    cluster.run(|context| erase_records(context, request, ALICE, 0))
 }
 
 #[test]
@@ -85,7 +90,7 @@ fn confirmation(node_id: i32, obstacle: &str) -> ConfirmErasureRequest {
 
 /// Returns the number of records.
 fn report(cluster: &mut TestCluster, request: &ConfirmErasureRequest) -> usize {
-    let records = confirm_erasure(cluster.image(), request, "User:bob", 5).records;
+    let records = confirm_erasure(cluster.image(), request, tenant("User:bob"), 5).records;
     cluster.apply(&records);
     records.len()
 }
@@ -271,7 +276,7 @@ fn erasures_and_apache_kafka_exclude_each_other_until_the_feature_is_lowered() {
 }
 
 fn register(cluster: &mut TestCluster, topic: &str) -> ErrorCode {
-    cluster.run(|context| register_table(context.image, context.config, topic, "/lake")).error_code.into()
+    cluster.run(|context| register_table(context.image, context.config, topic, "/lake", ALICE)).error_code.into()
 }
 
 #[test]
@@ -301,7 +306,10 @@ fn at(location: &str) -> ConfirmErasureRequest {
 }
 
 fn register_at(cluster: &mut TestCluster, location: &str) {
-    assert_eq!(cluster.run(|context| register_table(context.image, context.config, "t", location)).error_code, 0);
+    assert_eq!(
+        cluster.run(|context| register_table(context.image, context.config, "t", location, ALICE)).error_code,
+        0
+    );
 }
 
 /// Returns a cluster whose erasure waits only for these locations.
@@ -405,5 +413,113 @@ fn an_erasure_waits_for_a_former_folder_but_not_for_a_later_one() {
         after.into_iter().for_each(|is_tiered| set_tiered(cluster, is_tiered));
         assert_eq!(confirm(cluster, &[1, 2, WITNESS]), before.is_empty());
         assert!(before.is_empty() || confirm(cluster, &[ErasurePlace::TIER]));
+    }
+}
+
+/// Adds erasures of a principal in the topic `t`, and returns their ids.
+fn fill(cluster: &mut TestCluster, principal: &str, count: usize, model: &ErasureRecord) -> Vec<Uuid> {
+    let first = cluster.image().erasures.iter().count() + 1;
+    let ids = Vec::from_iter((first..first + count).map(|number| Uuid((number as u128).to_be_bytes())));
+    let model = ErasureRecord { principal: principal.into(), topic_name: "t".into(), ..model.clone() };
+    let record = |id: &Uuid| MetadataRecord::from(ErasureRecord { erasure_id: *id, ..model.clone() });
+    cluster.apply(&Vec::from_iter(ids.iter().map(record)));
+    ids
+}
+
+#[test]
+fn a_tenant_leaves_room_for_other_tenants_and_all_tenants_leave_room_for_administrators() {
+    let admitted = |cluster: &mut TestCluster| {
+        let request = EraseRecordsRequest { validate_only: true, ..request() };
+        [tenant("User:greedy"), tenant("User:other"), ALICE]
+            .map(|requester| cluster.run(|context| erase_records(context, &request, requester, 0)).error_code == 0)
+    };
+    for (count, entries) in [(4_500, 1), (45, 10_000)] {
+        let cluster = &mut cluster();
+        let model = ErasureRecord { entries: vec![ErasureEntry::default(); entries], ..Default::default() };
+        fill(cluster, "User:greedy", count - 1, &model);
+        assert_eq!(admitted(cluster), [true, true, true]);
+        fill(cluster, "User:greedy", 1, &model);
+        assert_eq!(admitted(cluster), [false, true, true]);
+        fill(cluster, "User:further", count, &model);
+        assert_eq!(admitted(cluster), [false, false, true]);
+    }
+}
+
+#[test]
+fn long_lists_shorten_only_the_later_lists_of_their_principal() {
+    for (principal, has_all_groups) in [("User:greedy", false), ("User:other", true)] {
+        let (cluster, passed_groups) = (&mut cluster(), vec!["x".repeat(4000)]);
+        let request = EraseRecordsRequest { passed_groups: passed_groups.clone(), ..request() };
+        fill(cluster, "User:greedy", 1000, &ErasureRecord { passed_groups, ..Default::default() });
+        cluster.run(|context| erase_records(context, &request, tenant(principal), 0));
+        assert_eq!(receipt(cluster).request.has_all_groups, has_all_groups);
+    }
+}
+
+#[test]
+fn a_confirmation_cannot_multiply_its_texts() {
+    let cluster = &mut cluster();
+    let ids = fill(cluster, "User:bob", 2000, &ErasureRecord::default());
+    let long = |node_id, count: usize| ConfirmErasureRequest {
+        erasure_ids: ids[..count].to_vec(),
+        strays: vec!["x".repeat(4000)],
+        ..confirmation(node_id, &"x".repeat(1000))
+    };
+    let counts = [long(TABLE, 2000), long(1, 2000), long(TABLE, 100), long(1, 100)].map(|it| report(cluster, &it));
+    assert_eq!(counts, [0, 0, 101, 100]);
+    assert!(cluster.image().erasures.get(ids[0]).unwrap().places[&TABLE].strays.is_empty());
+}
+
+fn register_as(cluster: &mut TestCluster, principal: &str, location: &str) -> ErrorCode {
+    let requester = tenant(principal);
+    cluster.run(|context| register_table(context.image, context.config, "t", location, requester)).error_code.into()
+}
+
+#[test]
+fn a_reader_cannot_take_all_locations_and_the_receipt_names_who_has_registered_each() {
+    let cluster = &mut cluster();
+    for number in 0..20 {
+        register_as(cluster, "User:reader", &format!("/{number:0400}"));
+    }
+    register_as(cluster, "User:lake", "/lake");
+    erase(cluster, &request());
+    let obstacle = &receipt(cluster).places[0].obstacle;
+    assert!(obstacle.contains("`/lake` was registered by User:lake."), "{obstacle}");
+    assert!(obstacle.contains("`further-locations` was registered by User:reader."), "{obstacle}");
+}
+
+#[test]
+fn a_principal_has_a_share_of_the_registered_tables() {
+    let cluster = &mut cluster();
+    let (resource_name, name, value) = ("u".into(), "/".repeat(15 << 20), Some("User:greedy".into()));
+    cluster.apply(&[ConfigRecord { resource_type: ResourceType::TABLE.0, resource_name, name, value }.into()]);
+    let errors = ["User:greedy", "User:lake"].map(|principal| register_as(cluster, principal, "/lake"));
+    assert_eq!(errors, [ErrorCode::PolicyViolation, ErrorCode::None]);
+}
+
+#[test]
+fn a_drop_keeps_the_erasures_of_other_topics_and_those_that_still_hide_records() {
+    let (cluster, hiding, foreign) = (&mut waiting_for(&["/invented"]), Uuid([3; 16]), Uuid([4; 16]));
+    erase(cluster, &EraseRecordsRequest { erasure_id: hiding, ..request() });
+    cluster.apply(&[ErasureRecord { erasure_id: foreign, topic_name: "u".into(), ..Default::default() }.into()]);
+    let plain = ConfirmErasureRequest { dropped_topic: "t".into(), ..Default::default() };
+    let Decision { records, reply } =
+        drop_erasures(cluster.image(), &ConfirmErasureRequest { previews_drop: true, ..plain.clone() });
+    assert_eq!((records.len(), reply.dropped_count, reply.unconfirmed_count, reply.kept_count), (0, 1, 1, 1));
+    let forgetting = ConfirmErasureRequest { forgets_tables: true, ..plain.clone() };
+    let tables =
+        [&plain, &forgetting, &plain].map(|it| cluster.run(|context| drop_erasures(context.image, it)).tables.len());
+    assert_eq!(tables, [1, 1, 0]);
+    assert!(cluster.image().erasures.iter().map(|it| it.request.erasure_id).eq([hiding, foreign]));
+}
+
+#[test]
+fn the_broker_must_check_each_offset_that_a_future_record_can_match() {
+    for (key_hash, leader_epoch, expected) in
+        [(Uuid::ZERO, 4, Some(9)), (Uuid::ZERO, -1, Some(9)), (Uuid::ZERO, 3, None), (ID, 4, None)]
+    {
+        let entries = [9, 7].map(|offset| ErasureEntry { offset, key_hash, leader_epoch, ..Default::default() }).into();
+        let offsets = offsets_to_check(cluster().image(), &EraseRecordsRequest { entries, ..request() }).unwrap();
+        assert_eq!(offsets.get(&0).copied(), expected);
     }
 }

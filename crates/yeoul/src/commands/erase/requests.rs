@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::erasure::{Receipt, State, Transport, with_flags};
+use client::erasure::{Pages, Receipt, State, Transport, with_flags};
 use client::{ClientError, ClientOptions, Cluster, Connection, REPORT_CLIENT_ID};
 use config::keys::client::DEFAULT_API_TIMEOUT_MS;
 use protocol::messages::{
@@ -63,7 +63,7 @@ impl Client {
     }
 
     /// Repeats a request while its error is temporary. Each attempt uses another broker, because one can be cut off from the controller.
-    async fn call<R: Request>(
+    pub async fn call<R: Request>(
         &mut self,
         request: &R,
         error: fn(&R::Response) -> (i16, Option<String>),
@@ -147,7 +147,7 @@ impl Client {
 
     /// Waits a short time until each broker knows a change of an erasure.
     async fn wait_for_brokers(&mut self, erasure_id: Uuid, has_change: fn(&DescribedErasure) -> bool) {
-        let request = DescribeErasuresRequest { erasure_id, include_entries: false };
+        let request = DescribeErasuresRequest { erasure_id, ..Default::default() };
         for id in self.cluster.metadata(Some(&[]), false).await.unwrap_or_default().brokers.iter().map(|it| it.node_id)
         {
             let deadline = Instant::now() + PATIENCE;
@@ -188,8 +188,12 @@ impl Client {
         erasure_id: Uuid,
         include_entries: bool,
     ) -> Result<Vec<DescribedErasure>, ClientError> {
-        let request = DescribeErasuresRequest { erasure_id, include_entries };
-        Ok(self.call(&request, |it| (it.error_code, it.error_message.clone())).await?.erasures)
+        let mut pages = Pages::new(erasure_id, include_entries);
+        while let Some(request) = pages.request() {
+            let response = self.call(request, |it| (it.error_code, it.error_message.clone())).await?;
+            pages.accept(response);
+        }
+        Ok(pages.finish())
     }
 
     pub async fn receipts(&mut self, id: Uuid, include_entries: bool) -> Result<Vec<Receipt>, ClientError> {

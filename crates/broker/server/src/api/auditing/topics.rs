@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metadata::ResourceType;
+use metadata::{ConfigResource, ResourceType};
 use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::CreatableTopicResult;
 use protocol::messages::{
@@ -15,6 +15,7 @@ use protocol::{ErrorCode, Uuid};
 
 use super::{Audited, Before, Results, cut, partition, settings};
 use crate::api::call_registry::TARGET_BYTES_MAX;
+use crate::api::records::erasures::new_table;
 use crate::security::audit::{Change, Entries, Resource, SettingOperation};
 
 impl Audited for CreateTopicsRequest {
@@ -140,9 +141,34 @@ impl Audited for EraseRecordsRequest {
     }
 }
 
+/// A lake repeats its registrations at each start. An obstacle with a location also registers a table.
+fn topic_of_new_location<'a>(request: &'a ConfirmErasureRequest, before: &'a Before) -> Option<&'a str> {
+    let image = before.image();
+    let is_obstacle = request.node_id == ErasurePlace::TABLE && !request.skips_table && !request.obstacle.is_empty();
+    let ids = request.erasure_ids.iter().filter(|_| is_obstacle && !request.location.is_empty());
+    let mut revealed = ids.filter_map(|id| Some(image.erasures.get(*id)?.request.topic_name.as_str()));
+    let topic = new_table(request).or_else(|| revealed.next())?;
+    image.configs.get(&ConfigResource::table(topic), &request.location).is_none().then_some(topic)
+}
+
 /// Any client with the permission can speak for the table, so the trail records who did.
 impl Audited for ConfirmErasureRequest {
     fn describe(&self, response: &ConfirmErasureResponse, before: &Before, entries: &mut Entries<'_>) {
+        let error = ErrorCode::from(response.error_code);
+        if !self.dropped_topic.is_empty() {
+            if !self.previews_drop || error == ErrorCode::ClusterAuthorizationFailed {
+                let change =
+                    Change::DropErasures { count: response.dropped_count.max(0), forgets_tables: self.forgets_tables };
+                entries.add(Resource::Topic { name: cut(&self.dropped_topic) }, change, Some(response.error_code));
+            }
+            return;
+        }
+        // After these errors, the lake repeats its request every few seconds.
+        let is_deferred = matches!(error, ErrorCode::UnsupportedVersion | ErrorCode::UnknownTopicOrPartition);
+        if let Some(topic) = topic_of_new_location(self, before).filter(|_| !is_deferred) {
+            let change = Change::RegisterTable { location: cut(&self.location) };
+            entries.add(Resource::Topic { name: cut(topic) }, change, Some(response.error_code));
+        }
         if self.node_id != ErasurePlace::TABLE || !(self.skips_table || self.obstacle.is_empty()) {
             return;
         }

@@ -1,9 +1,12 @@
 //! EraseRecords, ConfirmErasure and DescribeErasures: Yeoul's own APIs for the erasure of single records.
 
+mod log_ends;
+
 use std::sync::Arc;
 
 use authorizer::checks::{confirm_erasure, describe_erasures, erase_records};
-use metadata::{Erasure, Image};
+use controller::Requester;
+use metadata::{ConfigResource, Erasure, Image};
 use protocol::messages::{
     ConfirmErasureRequest, ConfirmErasureResponse, DescribeErasuresRequest, DescribeErasuresResponse, DescribedErasure,
     EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasurePlace,
@@ -25,8 +28,17 @@ use crate::security::access::Access;
 const HIDDEN_HASH: Uuid = Uuid([0xff; 16]);
 /// The memory of a described erasure or place besides its texts, including the explanation of a pending place.
 const DESCRIPTION_BYTES: usize = 512;
-/// The further memory of the table's place, for the names and hashes of its locations.
-const LOCATIONS_BYTES: usize = 2048;
+/// The further memory of the table's place, for its advice and the hashes of its locations.
+const LOCATIONS_BYTES: usize = 1024;
+/// A page ends with the erasure that reaches this memory.
+const PAGE_BYTES: usize = 1 << 20;
+/// A client that does not ask for pages gets an error instead of a larger list.
+const WHOLE_LIST_BYTES_MAX: usize = 24 << 20;
+
+fn requester<'a>(broker: &Broker, call: &'a Call) -> Requester<'a> {
+    let is_administrator = call.access(broker).allows(confirm_erasure::DROP, "");
+    Requester { principal: call.peer.identity.principal.as_str(), is_administrator }
+}
 
 impl Guard for EraseRecordsRequest {
     fn denial(&self, access: &Access, call: &Call) -> Option<EraseRecordsResponse> {
@@ -55,10 +67,19 @@ fn with_topics(
 }
 
 impl Forwardable for EraseRecordsRequest {
+    async fn early_refusal(&self, broker: &Broker, call: &Call) -> Option<EraseRecordsResponse> {
+        // The broker that forwards a request has checked it.
+        if call.is_in_envelope {
+            return None;
+        }
+        let refusal = log_ends::check(broker, self).await.err()?;
+        Some(self.refused(call.version, refusal.error, Some(refusal.message)))
+    }
+
     async fn decide(&self, broker: &Broker, call: &Call) -> Result<EraseRecordsResponse, ChangeError> {
-        let (principal, now_ms) = (call.peer.identity.principal.as_str(), broker.node.host.clock.now_ms());
+        let (requester, now_ms) = (requester(broker, call), broker.node.host.clock.now_ms());
         let response =
-            broker.node.change(|context, _| controller::erase_records(context, self, principal, now_ms)).await?;
+            broker.node.change(|context, _| controller::erase_records(context, self, requester, now_ms)).await?;
         Ok(with_topics(response, self, &broker.node.quorum.image(), &call.access(broker)))
     }
 
@@ -75,8 +96,9 @@ impl Forwardable for EraseRecordsRequest {
 }
 
 /// Returns the topic of a request that only registers a table.
-fn new_table(request: &ConfirmErasureRequest) -> Option<&str> {
-    Some(&*request.new_table).filter(|topic| !topic.is_empty() && request.erasure_ids.is_empty())
+pub(in crate::api) fn new_table(request: &ConfirmErasureRequest) -> Option<&str> {
+    let has_other_purpose = !request.erasure_ids.is_empty() || !request.dropped_topic.is_empty();
+    Some(&*request.new_table).filter(|topic| !topic.is_empty() && !has_other_purpose)
 }
 
 impl Guard for ConfirmErasureRequest {
@@ -85,6 +107,11 @@ impl Guard for ConfirmErasureRequest {
             let read = access.check(confirm_erasure::COPY_SOURCE, &self.copy_source);
             let error = read.and_then(|()| access.check(confirm_erasure::COPY_TARGET, &self.copy_target)).err()?;
             return Some(self.refused(call.version, error, None));
+        }
+        if !self.dropped_topic.is_empty() {
+            let error = access.check_cluster(confirm_erasure::DROP).err()?;
+            let message = "Dropping erasures needs the permission Alter on the cluster.";
+            return Some(self.refused(call.version, error, Some(message.to_owned())));
         }
         if let Some(topic) = new_table(self) {
             return Some(self.refused(call.version, access.check(confirm_erasure::NEW_TABLE, topic).err()?, None));
@@ -110,10 +137,22 @@ impl Forwardable for ConfirmErasureRequest {
                 .change(|context, _| controller::register_copy(context.image, context.config, self))
                 .await;
         }
-        let (principal, now_ms) = (call.peer.identity.principal.as_str(), broker.node.host.clock.now_ms());
+        let (requester, now_ms) = (requester(broker, call), broker.node.host.clock.now_ms());
         let decided = broker.node.change(|context, _| match new_table(self) {
-            Some(topic) => controller::register_table(context.image, context.config, topic, &self.location),
-            None => controller::confirm_erasure(context.image, self, principal, now_ms),
+            Some(topic) => {
+                let decision =
+                    controller::register_table(context.image, context.config, topic, &self.location, requester);
+                if !decision.records.is_empty() {
+                    tracing::info!(
+                        topic,
+                        principal = requester.principal,
+                        "registering a table, for which erasures wait"
+                    );
+                }
+                decision
+            }
+            None if !self.dropped_topic.is_empty() => controller::drop_erasures(context.image, self),
+            None => controller::confirm_erasure(context.image, self, requester, now_ms),
         });
         decided.await
     }
@@ -121,7 +160,13 @@ impl Forwardable for ConfirmErasureRequest {
     /// The lake must also start while the controller is down, or runs Apache Kafka.
     async fn delegate(&self, broker: &Broker, call: &Call) -> ConfirmErasureResponse {
         let register = |topic| {
-            controller::register_table(&broker.node.published().image, &broker.node.config(), topic, &self.location)
+            controller::register_table(
+                &broker.node.published().image,
+                &broker.node.config(),
+                topic,
+                &self.location,
+                requester(broker, call),
+            )
         };
         match new_table(self).map(register).filter(|decision| decision.records.is_empty()) {
             Some(decision) => decision.reply,
@@ -130,7 +175,7 @@ impl Forwardable for ConfirmErasureRequest {
     }
 
     fn refused(&self, _: i16, error: ErrorCode, error_message: Option<String>) -> ConfirmErasureResponse {
-        ConfirmErasureResponse { error_code: error.code(), error_message }
+        ConfirmErasureResponse { error_code: error.code(), error_message, ..Default::default() }
     }
 }
 
@@ -152,31 +197,70 @@ impl Handle for DescribeErasuresRequest {
 }
 
 fn selected<'a>(request: &DescribeErasuresRequest, image: &'a Image) -> impl Iterator<Item = &'a Erasure> {
-    image.erasures.iter().filter(|it| request.erasure_id.is_zero() || it.request.erasure_id == request.erasure_id)
+    let id = request.erasure_id;
+    let first = if id.is_zero() { request.cursor } else { id };
+    image.erasures.iter_from(first).take_while(move |it| id.is_zero() || it.request.erasure_id == id)
+}
+
+/// Estimates the memory of a described erasure.
+fn description_bytes(request: &DescribeErasuresRequest, image: &Image, erasure: &Erasure) -> usize {
+    let Erasure { request: record, places, .. } = erasure;
+    let of_places = places.values().flat_map(|place| place.strays.iter().chain([&place.obstacle]));
+    let of_lists = record.passed_groups.iter().chain(&record.dead_letter_topics);
+    let texts = of_places.chain(of_lists).chain([&record.reason, &record.principal]);
+    let mut bytes = (1 + places.len()) * DESCRIPTION_BYTES;
+    bytes += texts.map(|text| size_of::<String>() + text.len()).sum::<usize>();
+    if request.include_entries {
+        bytes += record.entries.len() * size_of::<ErasureEntry>();
+    }
+    if erasure.awaits(ErasurePlace::TABLE) {
+        let table = ConfigResource::table(&record.topic_name);
+        let names = image.configs.of(&table).map(|(location, principal)| 2 * location.len() + principal.len());
+        bytes += LOCATIONS_BYTES + names.sum::<usize>();
+    }
+    bytes
+}
+
+/// Takes the erasures of one response. Also returns their memory.
+fn take_page<'a>(
+    request: &DescribeErasuresRequest,
+    image: &Image,
+    erasures: &mut impl Iterator<Item = &'a Erasure>,
+) -> (Vec<&'a Erasure>, usize) {
+    let bytes_max = if request.is_paged { PAGE_BYTES } else { WHOLE_LIST_BYTES_MAX };
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    while bytes < bytes_max
+        && let Some(erasure) = erasures.next()
+    {
+        bytes += description_bytes(request, image, erasure);
+        page.push(erasure);
+    }
+    (page, bytes)
 }
 
 /// Estimates the memory of the response and of its encoding.
 pub(in crate::api) fn response_bytes(request: &DescribeErasuresRequest, image: &Image) -> usize {
-    let bytes = |Erasure { request: record, places, .. }: &Erasure| {
-        let of_places = places.values().flat_map(|place| place.strays.iter().chain([&place.obstacle]));
-        let texts = of_places.chain(&record.passed_groups).chain(&record.dead_letter_topics).chain([&record.reason]);
-        let entries = if request.include_entries { record.entries.len() * size_of::<ErasureEntry>() } else { 0 };
-        entries
-            + places.get(&ErasurePlace::TABLE).map_or(0, |_| LOCATIONS_BYTES)
-            + (1 + places.len()) * DESCRIPTION_BYTES
-            + texts.map(|text| size_of::<String>() + text.len()).sum::<usize>()
-    };
-    2 * selected(request, image).map(bytes).sum::<usize>()
+    2 * take_page(request, image, &mut selected(request, image)).1
 }
 
 fn describe(request: &DescribeErasuresRequest, image: &Image, access: &Access) -> DescribeErasuresResponse {
-    let visible = selected(request, image).filter(|it| access.allows(describe_erasures::TOPIC, &it.request.topic_name));
+    let mut visible =
+        selected(request, image).filter(|it| access.allows(describe_erasures::TOPIC, &it.request.topic_name));
+    let (page, _) = take_page(request, image, &mut visible);
+    let next_cursor = visible.next().map_or(Uuid::ZERO, |next| next.request.erasure_id);
+    if !request.is_paged && !next_cursor.is_zero() {
+        let error_code = ErrorCode::MessageTooLarge.code();
+        let error_message =
+            Some("The erasures do not fit into one response. Use a newer `yeoul`, which asks for pages.".to_owned());
+        return DescribeErasuresResponse { error_code, error_message, ..Default::default() };
+    }
     let shows_paths = access.allows(describe_erasures::PATHS, "");
-    let described =
-        visible.map(|erasure| controller::describe_erasure(image, erasure, request.include_entries, shows_paths));
+    let described = page
+        .into_iter()
+        .map(|erasure| controller::describe_erasure(image, erasure, request.include_entries, shows_paths));
     let mut erasures: Vec<_> = described.map(|erasure| restricted(erasure, access)).collect();
     erasures.sort_by_key(|erasure| erasure.request.time_ms);
-    DescribeErasuresResponse { erasures, ..Default::default() }
+    DescribeErasuresResponse { erasures, next_cursor, ..Default::default() }
 }
 
 fn restricted(mut erasure: DescribedErasure, access: &Access) -> DescribedErasure {

@@ -3,6 +3,7 @@
 //! 1. A broker confirms its own place only after its [`Write`]s from before the erasure have ended.
 //! 2. When all brokers have confirmed, no new copy can arise. Each leader [rewrites](super::rewrite) its folder, and confirms the partition.
 //! 3. The caretaker deletes the topic's former folders, stores a backup that has the erasure, and confirms the tier.
+//! 4. The store can complete an abandoned write even later. So each sweep of a leader checks the new pieces.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -68,6 +69,13 @@ impl Write {
 pub(super) fn records_of<'a>(id: PartitionId, requests: impl Iterator<Item = &'a Arc<ErasureRecord>>) -> ErasedRecords {
     let entries = requests.filter(|request| request.topic_id == id.0).flat_map(|request| &request.entries);
     ErasedRecords::new(id.0, entries.filter(|entry| entry.partition == id.1))
+}
+
+/// Returns the records that a leader has already removed from the folder of a partition.
+pub(super) fn removed_records(id: PartitionId, erasures: &Erasures) -> ErasedRecords {
+    let is_rewritten = |tier: &ErasurePlace| !tier.pending_partitions.contains(&id.1);
+    let rewritten = erasures.iter().filter(|it| it.places.get(&ErasurePlace::TIER).is_some_and(is_rewritten));
+    records_of(id, rewritten.map(|erasure| &erasure.request))
 }
 
 impl Leader {
@@ -148,8 +156,12 @@ async fn confirm_tier(node: &Node, tier: &Tier, seen: &CommittedImage, requests:
         Ok(Some(keeps_versions)) => ConfirmErasureRequest { keeps_versions, ..report_for(requests) },
         Err(error) => ConfirmErasureRequest { obstacle: error.to_string(), ..report_for(requests) },
     };
-    let has_failed = !report.obstacle.is_empty();
-    if node.confirm_erasure(report).await.is_err() || has_failed {
+    for ids in report.erasure_ids.chunks(ConfirmErasureRequest::ERASURES_AT_ONCE) {
+        if node.confirm_erasure(ConfirmErasureRequest { erasure_ids: ids.to_vec(), ..report.clone() }).await.is_err() {
+            return sleep(RETRY).await;
+        }
+    }
+    if !report.obstacle.is_empty() {
         sleep(RETRY).await;
     }
 }

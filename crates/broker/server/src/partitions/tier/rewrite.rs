@@ -1,10 +1,10 @@
 //! Removes erased records from the folder of a partition. This also runs with `remote.log.copy.disable`, and ignores the upload quota.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ::tier::erasure::{affected_chunks, affected_objects, without};
-use ::tier::pieces::PieceName;
+use ::tier::pieces::{self, PieceName};
 use ::tier::{FormatError, ObjectBuilder, ObjectName, seal, seal_twice, unseal, verify_chunk};
 use bytes::Bytes;
 use futures::future::OptionFuture;
@@ -13,14 +13,17 @@ use protocol::records::ErasedRecords;
 use storage::ExportError;
 use store::StoreError;
 
-use super::erasures::{Work, records_of};
+use super::TierError;
+use super::erasures::{Work, records_of, removed_records};
 use super::leader::{Leader, on_disk};
 use super::upload::Copier;
-use super::{TierError, pieces};
 
 /// The first sweep can adopt a manifest, and the second can commit one that makes the files of a failed upload garbage.
 const SWEEPS_MAX: usize = 3;
 const RETRY_MS: i64 = 2_000;
+
+/// The sizes of the pieces that needed no change since the last erasure, by key. A late write can also replace a piece.
+pub(super) type CleanPieces = BTreeMap<String, u64>;
 
 impl Copier<'_> {
     pub(super) fn has_erasures(&self, now_ms: i64) -> bool {
@@ -46,15 +49,29 @@ impl Copier<'_> {
         let (work, now_ms) = (&mut progress.lock().erasures, node.host.clock.uptime_ms());
         if obstacle.is_none() {
             work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();
+            self.schedule.note_erasure(node.config().tier.task_interval_ms.cast_signed(), now_ms);
         }
         work.retry_ms = obstacle.as_ref().map_or(0, |_| now_ms + RETRY_MS.max(now_ms - begin_ms));
         work.obstacle = obstacle;
     }
 
+    /// A sweep deletes late objects, but no manifest names the pieces. An error must not stop the uploads: the next sweep tries again.
+    pub(super) async fn erase_in_late_pieces(&mut self) {
+        let Leader { node, tier, folder, term, .. } = self.leader;
+        let erased = removed_records(term.id, &node.published().image.erasures);
+        if erased.next_from(0).is_some()
+            && let Err(error) = self.leader.rewrite_pieces(&erased, &mut self.clean_pieces).await
+            && !error.is_brief()
+        {
+            tier.report(node, folder, &error);
+        }
+    }
+
     async fn rewrite_folder(&mut self, erased: &Arc<ErasedRecords>) -> Result<(), TierError> {
         let (leader, mut checked) = (self.leader, BTreeSet::new());
         self.delete_all_garbage().await?;
-        leader.rewrite_pieces(erased).await?;
+        self.clean_pieces.clear();
+        leader.rewrite_pieces(erased, &mut CleanPieces::new()).await?;
         // A sweep can adopt a manifest with further objects.
         loop {
             let manifest = self.manifest(&leader.pointer().ok_or(ExportError::Changed)?).await?;
@@ -145,9 +162,14 @@ impl Leader {
     }
 
     /// A piece keeps its name, so a restore finds no hole at any time.
-    async fn rewrite_pieces(&self, erased: &ErasedRecords) -> Result<(), TierError> {
-        let (store, keys) = (self.node.tier_store()?, pieces::list(self).await?);
-        for key in ::tier::erasure::affected_pieces(keys, erased) {
+    async fn rewrite_pieces(&self, erased: &ErasedRecords, clean: &mut CleanPieces) -> Result<(), TierError> {
+        let store = self.node.tier_store()?;
+        let listed = store.list(&pieces::prefix(&self.folder)).await?;
+        let sizes = BTreeMap::from_iter(listed.into_iter().map(|file| (file.key, file.bytes)));
+        clean.retain(|key, bytes| sizes.get(key) == Some(&*bytes));
+        let mut keys = ::tier::erasure::affected_pieces(sizes.keys().cloned().collect(), erased);
+        keys.retain(|key| !clean.contains_key(key));
+        for key in keys {
             if PieceName::parse(&key).is_none() {
                 store.delete(&[key]).await?;
                 continue;
@@ -159,6 +181,8 @@ impl Leader {
             };
             if let Some(batches) = self.filter(&key, piece.batches, &Arc::new(write.erased())).await? {
                 store.put(&key, seal(&TierPiece { batches, ..piece })).await?;
+            } else {
+                clean.insert(key.clone(), sizes[&key]);
             }
         }
         Ok(())

@@ -14,6 +14,7 @@ use store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::leader::{Leader, on_disk};
+use super::rewrite::CleanPieces;
 use super::start::save_replaced;
 use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
@@ -22,7 +23,8 @@ use crate::partitions::scrub::offers::{self, Wanted};
 /// The upload loop of a leader.
 pub(super) struct Copier<'a> {
     pub(super) leader: &'a Leader,
-    schedule: Schedule,
+    pub(super) schedule: Schedule,
+    pub(super) clean_pieces: CleanPieces,
     /// Why the last deletion has failed. Uploads continue, and a later sweep repeats it.
     pub(super) undeleted: Option<TierError>,
 }
@@ -42,7 +44,7 @@ enum Operation {
 
 impl Copier<'_> {
     pub(super) fn new(leader: &Leader) -> Copier<'_> {
-        Copier { leader, schedule: Schedule::default(), undeleted: None }
+        Copier { leader, schedule: Schedule::default(), clean_pieces: CleanPieces::new(), undeleted: None }
     }
 
     /// Never returns.
@@ -80,7 +82,10 @@ impl Copier<'_> {
         let Some((pointer, operation)) = self.next_operation() else { return Ok(false) };
         match operation {
             Operation::Erase => self.erase().await,
-            Operation::Sweep => _ = self.sweep().await?,
+            Operation::Sweep => {
+                self.sweep().await?;
+                self.erase_in_late_pieces().await;
+            }
             Operation::Begin => self.commit(&pointer, self.next_name(&pointer), TierManifest::default()).await?,
             Operation::Trim(start) => self.trim(&pointer, start).await?,
             Operation::Bridge(partition) => self.bridge(&pointer, &partition).await?,

@@ -148,6 +148,8 @@ pub enum Change {
     EraseRecords { id: String, records: usize, reason: String },
     ConfirmTable { id: String, location: String },
     SkipTable { id: String, location: String },
+    RegisterTable { location: String },
+    DropErasures { count: i32, forgets_tables: bool },
     CompleteErasure { id: String },
     Restore { backup: String, erasure: Option<String> },
     ClaimStore,

@@ -162,7 +162,10 @@ impl Erasures {
             let response = connections.ask_any_broker(&request, 0).await?;
             debug!(?response, "the operator has requested an erasure");
             match ErrorCode::from(response.error_code) {
-                ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition | ErrorCode::InconsistentTopicId
+                ErrorCode::UnknownTopicId
+                | ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::InconsistentTopicId
+                | ErrorCode::OffsetOutOfRange
                     if partition.topic == TEMPORARY_TOPIC =>
                 {
                     Some(false)

@@ -1,0 +1,66 @@
+//! Refuses the erasure of a future record. Its leader would keep it, and its followers would drop it.
+
+use std::collections::BTreeMap;
+
+use controller::{Refusal, offsets_to_check};
+use protocol::ErrorCode;
+use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use protocol::messages::{EraseRecordsRequest, ListOffsetsRequest};
+
+use crate::Broker;
+
+/// The timestamp that selects the high watermark.
+const LATEST: i64 = -1;
+
+/// Compares the offsets with the high watermarks of their leaders.
+pub(super) async fn check(broker: &Broker, request: &EraseRecordsRequest) -> Result<(), Refusal> {
+    // The topic or the leader epoch can be newer than this broker's metadata.
+    let is_refused = offsets_to_check(&broker.node.published().image, request).is_err();
+    if is_refused && Box::pin(broker.node.catch_up()).await.is_err() {
+        return Err(Refusal { error: ErrorCode::NotController, message: client::OUTDATED_BROKER.to_owned() });
+    }
+    let (published, topic) = (broker.node.published(), &request.topic_name);
+    let offsets = offsets_to_check(&published.image, request)?;
+    let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
+    for &partition_index in offsets.keys() {
+        let known = published.image.topics.by_id(request.topic_id).and_then(|it| it.partition(partition_index));
+        if let Some((leader, current_leader_epoch)) = known.and_then(|it| Some((it.leading_broker()?, it.leader_epoch)))
+        {
+            let wanted = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp: LATEST };
+            by_leader.entry(leader).or_default().push(wanted);
+        }
+    }
+    let mut ends = BTreeMap::new();
+    for (leader, partitions) in by_leader {
+        ends.extend(high_watermarks(broker, leader, ListOffsetsTopic { name: topic.clone(), partitions }).await);
+    }
+    offsets.into_iter().try_for_each(|(number, offset)| match ends.get(&number) {
+        Some(end) if offset < *end => Ok(()),
+        Some(end) => Err(Refusal {
+            error: ErrorCode::OffsetOutOfRange,
+            message: format!(
+                "Offset {offset} of {topic}-{number} is out of range: the partition ends before offset {end}."
+            ),
+        }),
+        None => Err(Refusal {
+            error: ErrorCode::LeaderNotAvailable,
+            message: format!("No leader of {topic}-{number} has confirmed that offset {offset} exists. Try again."),
+        }),
+    })
+}
+
+/// Omits the partitions for which the leader does not answer.
+async fn high_watermarks(broker: &Broker, leader: i32, topic: ListOffsetsTopic) -> Vec<(i32, i64)> {
+    if leader == broker.node.id {
+        let own = |wanted: &ListOffsetsPartition| {
+            let led = broker.partition_by_name(&topic.name, wanted.partition_index).ok()?;
+            broker.check_current(&led).and(led.check(replica::Replica::check_latest_offset)).ok()?;
+            Some((wanted.partition_index, led.log.high_watermark()))
+        };
+        return topic.partitions.iter().filter_map(own).collect();
+    }
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let response = broker.node.ask_broker(leader, &request).await.unwrap_or_default();
+    let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+    partitions.filter(|it| it.error_code == 0).map(|it| (it.partition_index, it.offset)).collect()
+}

@@ -1,0 +1,41 @@
+//! Drops the erasures of one topic before they expire.
+
+use metadata::{Erasure, Image};
+use protocol::messages::{
+    ConfirmErasureRequest, ConfirmErasureResponse, ErasurePlace, MetadataRecord, RemoveErasureRecord,
+};
+
+use super::{location_record, registrations, unchecked_replica};
+use crate::Decision;
+
+/// Decides a ConfirmErasure with `dropped_topic`, which includes deleted topics of that name.
+///
+/// Of the dropped erasures, `unconfirmed_count` wait for the table. `kept_count` erasures stay, because they still hide records.
+pub fn drop_erasures(image: &Image, request: &ConfirmErasureRequest) -> Decision<ConfirmErasureResponse> {
+    let topic = &request.dropped_topic;
+    let of_topic = image.erasures.iter().filter(|erasure| erasure.request.topic_name == *topic);
+    let (kept, dropped): (Vec<_>, Vec<_>) = of_topic.partition(|erasure| hides_records(image, erasure));
+    let tables = registrations(image, topic);
+    let reply = ConfirmErasureResponse {
+        dropped_count: dropped.len() as i32,
+        unconfirmed_count: dropped.iter().filter(|erasure| erasure.awaits(ErasurePlace::TABLE)).count() as i32,
+        kept_count: kept.len() as i32,
+        tables: tables.iter().map(|(location, principal)| format!("`{location}`, registered by {principal}")).collect(),
+        ..Default::default()
+    };
+    if request.previews_drop {
+        return Decision::unchanged(reply);
+    }
+    let removals = dropped.iter().map(|erasure| RemoveErasureRecord { erasure_id: erasure.request.erasure_id });
+    let mut records = Vec::from_iter(removals.map(MetadataRecord::from));
+    if request.forgets_tables {
+        records.extend(tables.iter().map(|(location, _)| location_record(topic, location, None)));
+    }
+    Decision { records, reply }
+}
+
+/// Whether a node or the tier could serve the records again without the erasure.
+fn hides_records(image: &Image, erasure: &Erasure) -> bool {
+    erasure.places.values().any(|place| place.is_pending() && place.node_id != ErasurePlace::TABLE)
+        || unchecked_replica(image, erasure).is_some()
+}
