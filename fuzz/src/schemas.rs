@@ -73,8 +73,8 @@ fn try_schema(sample: usize, text: &str) -> Result<Option<String>, String> {
         Ok(valid) => valid,
         Err(why) => return Ok(Some(why)),
     };
-    if stored.flaw.is_some() {
-        return Ok(stored.flaw);
+    if let Some(flaw) = stored.flaws.first() {
+        return Ok(Some(flaw.reason.clone()));
     }
     if parse(format, &stored.text)?.parsed(false)?.identity != stored.identity {
         return Err(format!("changes its identity as {}", stored.text));

@@ -208,6 +208,22 @@ def encrypted(shell):
         same(shell.values("select max(box.units) from boxes", settings), [[3]])
 
 
+def lenient_names(shell):
+    """the names that Java's converters send reach the commands, SQL and tables"""
+    line, query = '{"id":1,"_id":2,"이름":"여울"}\n', 'select id, _id, "이름" from %s'
+    schemas = {
+        "named_avro": "// a row\n" + json.dumps(record("shop-db.Row", id="int", _id="int", 이름="string")),
+        "named_proto": 'syntax = "proto3"; package shop-db; message Row { int32 id = 1; int32 _id = 2; string 이름 = 3; }'}
+    with Lake(shell.broker) as lake:
+        for topic, schema in schemas.items():
+            shell.yeoul("topics", "--create", "--topic", topic, "--config", "yeoul.table.enable=true")
+            produce(shell, topic, line, "--value-schema", schema)
+            same(consume(shell, topic, 1).decode(), line)
+            same(shell.values(query % topic), [[1, 2, "여울"]])
+            lake.complete(topic)
+            same(lake.duckdb().sql(query % f"lake.topics.{topic}").fetchall(), [(1, 2, "여울")])
+
+
 def lake_columns(shell):
     """the lake has the same types and values as `yeoul sql`"""
     query = f"select typeof(it), it::text from (select {', '.join(VALUE)}, _key from %s order by _offset limit 2) it"
@@ -227,5 +243,5 @@ def run(suite):
         shell, broker.registry.login = Shell(broker), "admin:admin-secret"
         for action in [types, raw_bytes, numbers, invalid, late_schema, elsewhere, interrupted, permissions]:
             suite.step(action.__doc__, action, shell)
-        for action in [hostile, encrypted, lake_columns, apache_kafka]:
+        for action in [hostile, encrypted, lake_columns, lenient_names, apache_kafka]:
             suite.nightly_step(action.__doc__, action, shell)

@@ -1,5 +1,6 @@
 """The registry in the broker: its listener, logins, the takeover of `_schemas`, changes to that topic, and clusters."""
 
+import base64
 import contextlib
 import http.client
 import itertools
@@ -11,6 +12,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from tests.data.lake.erasure import erase
 from tests.data.schemas.registries import SECONDS_MAX, Registry, add_registry, record, registry_broker
 from tests.harness import batch
 from tests.harness.broker import Broker, lists_a_broker
@@ -146,8 +148,65 @@ def other_machines_need_a_login(home):
     for anonymous, status in (("false", 401), ("true", 200)):
         broker = add_registry(Broker(home / "open", "yeoul", {"yeoul.registry.anonymous.enable": anonymous}))
         broker.extra["yeoul.registry.listener"] = broker.extra["yeoul.registry.listener"].removeprefix("127.0.0.1")
+        http_port = reserve_server_port()
+        broker.extra["yeoul.http.listener"] = f":{http_port}"
         with broker:
             same(broker.registry.call("GET", "/subjects")[0], status)
+            if status == 200:
+                only_programs_use_any_host(broker.registry.url.removeprefix("http://"), "/schemas")
+                only_programs_use_any_host(f"127.0.0.1:{http_port}", "/metrics")
+
+
+def only_programs_use_any_host(address, path):
+    browser, foreign = {"User-Agent": "Mozilla/5.0"}, {"Host": "rebound.example"}
+    for headers, status in ((browser, 200), (foreign, 200), (foreign | browser, 403), (foreign | {"Accept-Language": "ko"}, 403)):
+        with contextlib.closing(http.client.HTTPConnection(address, timeout=SECONDS_MAX)) as connection:
+            connection.request("GET", path, headers=headers)
+            same((path, headers, connection.getresponse().status), (path, headers, status))
+
+
+def a_tenant_blocks_nobody(home):
+    with add_logins(add_registry(Broker(home / "tenant", "yeoul", {}))) as broker, Client(broker.port) as admin:
+        admin.set_acls(acl("alice", "CREATE", "TOPIC", "*"), acl("alice", "ALTER_CONFIGS", "TOPIC", "*"), acl("alice", "READ", "GROUP", "*"))
+        root, setting = Registry(broker.registry.url, "admin:admin-secret"), {"name": "yeoul.registry.highest.id", "value": "2147483646"}
+        with Client(broker.login_port, "alice") as alice:
+            topic = {"name": TOPIC, "num_partitions": 1, "replication_factor": 1, "configs": [setting]}
+            expect(alice.ask("CreateTopics", 7, {"topics": [topic], "timeout_ms": 30_000}), "TOPIC_AUTHORIZATION_FAILED")
+            same(new_id(root), 1)
+            for api in ("AlterConfigs", "IncrementalAlterConfigs"):
+                resource = {"resource_type": 2, "resource_name": TOPIC, "configs": [setting]}
+                expect(alice.ask(api, 1, {"resources": [resource]}), "CLUSTER_AUTHORIZATION_FAILED")
+            alice.retry("FindCoordinator", 3, {"key": GROUP})
+            member = {"group_id": GROUP, "protocols": [{"name": "v0"}], "session_timeout_ms": 120_000, "rebalance_timeout_ms": 120_000}
+            expect(alice.ask("JoinGroup", 3, {**member, "protocol_type": "sr"}), "GROUP_AUTHORIZATION_FAILED")
+            alice.retry("JoinGroup", 3, {**member, "protocol_type": "connect"})
+            with slow_requests(root, b"alice:alice-secret"):
+                same(new_id(root), 2)
+
+
+@contextlib.contextmanager
+def slow_requests(registry, login):
+    """Requests without their bodies, until the registry refuses one."""
+    head = b"PUT /config HTTP/1.1\r\nContent-Length: 9\r\nExpect: 100-continue\r\nAuthorization: Basic %s\r\n\r\n" % base64.b64encode(login)
+    with contextlib.ExitStack() as connections:
+        for _ in range(500):
+            connection = connections.enter_context(socket.create_connection(("127.0.0.1", registry.url.rsplit(":", 1)[1]), SECONDS_MAX))
+            connection.sendall(head)
+            if (status := connection.recv(100).split()[1]) != b"100":
+                break
+        same(status, b"429")
+        yield
+
+
+def an_erased_schema_is_gone(broker):
+    registry = broker.registry
+    kept, erased = new_id(registry), registry.register("secret", text("secret"))
+    registry.get(f"/schemas/ids/{erased}")
+    key = '{"keytype":"SCHEMA","subject":"secret","version":1,"magic":1}'
+    erase(broker, TOPIC, "--key", key)
+    fails(registry.call("GET", f"/schemas/ids/{erased}"), 40403)
+    registry.get(f"/schemas/ids/{kept}")
+    same(new_id(registry), erased + 1)
 
 
 def a_certificate_is_a_login(home):
@@ -263,10 +322,12 @@ def run(suite):
         suite.step("serving: concurrent registrations get consecutive ids", concurrent_writes_get_consecutive_ids, broker.registry, admin)
         suite.step("serving: it only reads while another registry runs, and then takes over", it_takes_over, broker.registry, admin)
         suite.step("serving: a truncated, deleted or wrong topic frees no id", lost_records_free_no_id, broker)
+        suite.step("serving: an erased schema is gone, and its id stays used", an_erased_schema_is_gone, broker)
     with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as name:
         home = Path(name)
         suite.step("serving: the greeting names the default port, and a taken port only warns", a_taken_port_only_warns, home)
         suite.step("serving: other machines need a login, or the operator's consent", other_machines_need_a_login, home)
+        suite.step("serving: a tenant cannot take the ids, the group or the connections", a_tenant_blocks_nobody, home)
         suite.step("serving: with HTTPS, a certificate is a login", a_certificate_is_a_login, home)
         suite.step("serving: every broker checks logins and ACLs, and audits changes", every_broker_checks_and_audits, home)
         suite.nightly_step("serving: the uncommitted record of another writer keeps its id", an_uncommitted_record_keeps_its_id, home)

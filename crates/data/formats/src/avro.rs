@@ -10,10 +10,13 @@ use std::any::Any;
 use std::collections::HashMap;
 
 use columns::{Logical, Payload, PreparedName};
-use registry::{Parsed, Role};
+use registry::{Flaw, Parsed, Role};
 
 use crate::Language;
 use print::Style;
+
+/// Each flaw repeats names, so all flaws can be far longer than the schema.
+const FLAWS_MAX: usize = 1000;
 
 /// An index into [`Avro::nodes`].
 type Id = usize;
@@ -137,23 +140,33 @@ impl Avro {
     }
 
     /// Checks the names and the defaults. Readers skip this, because older registries have accepted such schemas.
-    fn validate(&self) -> Result<(), String> {
-        for node in &self.nodes[self.first_own..] {
-            let symbols = if let Kind::Enum(symbols) = &node.kind { &symbols[..] } else { &[] };
-            let members = node.fields().iter().map(|field| &field.name).chain(symbols).map(String::as_str);
-            if let Some(name) = node.name.split('.').chain(members).find(|name| !is_identifier(name)) {
-                return Err(format!(
-                    "the name `{name}` in `{}` is invalid. Use only A-Z, a-z, 0-9 and _, and do not start with a digit",
-                    node.name
-                ));
-            }
-        }
-        encode::check_defaults(self)
+    fn flaws(&self) -> Vec<Flaw> {
+        let names = || self.nodes[self.first_own..].iter().flat_map(name_flaws);
+        let defaults = encode::wrong_defaults(self).map(|reason| Flaw { reason, is_common: false });
+        // The common flaws must not displace the others.
+        let rare = names().filter(|flaw| !flaw.is_common).chain(defaults);
+        rare.chain(names().filter(|flaw| flaw.is_common)).take(FLAWS_MAX).collect()
     }
 }
 
+/// Unlike the specification, Java accepts the letters of all languages, and until Avro 1.11 any namespace.
+fn name_flaws(node: &Node) -> impl Iterator<Item = Flaw> {
+    let (space, own) = split_name(&node.name);
+    let symbols = if let Kind::Enum(symbols) = &node.kind { &symbols[..] } else { &[] };
+    let members = node.fields().iter().map(|field| &field.name).chain(symbols).map(String::as_str);
+    let names = members.chain([own]).map(|name| (name, &*node.name, is_identifier(name)));
+    let spaces = space.split_terminator('.').map(move |part| (part, space, true));
+    let invalid = spaces.chain(names).filter(|(name, ..)| !name.is_ascii() || !is_identifier(name));
+    invalid.map(|(name, scope, is_common)| Flaw {
+        reason: format!(
+            "the name `{name}` in `{scope}` is invalid. Use only A-Z, a-z, 0-9 and _, and do not start with a digit"
+        ),
+        is_common,
+    })
+}
+
 fn is_identifier(name: &str) -> bool {
-    name.starts_with(|it: char| !it.is_ascii_digit()) && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_')
+    name.starts_with(|it: char| !it.is_ascii_digit()) && name.chars().all(|it| it.is_alphanumeric() || it == '_')
 }
 
 /// Joins the first names for a message.
@@ -166,7 +179,7 @@ impl Language for Avro {
     fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
         let identity = print::schema(self, Style::Normalized)?;
         let text = if normalize { identity.clone() } else { print::schema(self, Style::Stored)? };
-        Ok(Parsed { text, identity, flaw: self.validate().err() })
+        Ok(Parsed { text, identity, flaws: self.flaws() })
     }
 
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>> {

@@ -6,6 +6,7 @@
 mod avro;
 mod json;
 mod protobuf;
+mod tokens;
 
 pub mod decoder;
 pub mod remote;
@@ -15,6 +16,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use columns::{Payload, Typed};
 use registry::{Format, Parsed, Role, Source};
+pub use tokens::without_comments;
 
 /// What each format implements. [`Schema`] and [`Typed`] describe the functions.
 trait Language: Any + Send + Sync {

@@ -89,7 +89,9 @@ pub(crate) fn is_well_formed(parent: &str, name: &str, value: &Value) -> bool {
         ("", "metadata" | "defaultMetadata" | "overrideMetadata") => object(value, "metadata"),
         ("", "ruleSet" | "defaultRuleSet" | "overrideRuleSet") => object(value, "ruleSet"),
         ("", "alias" | "compatibilityGroup") => value.is_string(),
-        ("", "normalize" | "validateFields" | "validateRules") | ("rule", "disabled") => value.is_boolean(),
+        ("", "normalize" | "validateFields" | "validateNewSchemas" | "validateRules") | ("rule", "disabled") => {
+            value.is_boolean()
+        }
         ("metadata", "tags" | "properties") | ("rule", "params") => object(value, name),
         ("metadata", "sensitive") | ("rule", "tags") => strings(value),
         ("ruleSet", "enableAt") => one_of("ALL CLIENT GATEWAY SERVER NONE"),

@@ -57,6 +57,25 @@ pub enum Permission<'a> {
     AlterClusterConfigs,
 }
 
+/// The sender of a request.
+#[derive(Clone, Copy)]
+pub struct Caller<'a> {
+    /// Checks a permission. It also filters lists: only the status 403 means that it denied the request.
+    pub allowed: &'a (dyn Fn(Permission<'_>) -> bool + Sync),
+    /// Whether the cluster restricts any client.
+    pub has_authorizer: bool,
+    /// The principal whose share of the memory pays for new records. `None` for a caller with all permissions.
+    pub owner: Option<&'a str>,
+    /// The unused part of that share.
+    pub room_bytes: usize,
+}
+
+impl std::fmt::Debug for Caller<'_> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("Caller").field("owner", &self.owner).finish_non_exhaustive()
+    }
+}
+
 /// A record of [`crate::TOPIC`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {

@@ -17,13 +17,17 @@ pub mod wire;
 
 pub use api::answer;
 pub use async_trait::async_trait;
-pub use http::{Outcome, Permission, Record, Request, Response};
-pub use parser::{Format, Parsed, Parser, ParserError, Role, Source};
+pub use http::{Caller, Outcome, Permission, Record, Request, Response};
+pub use parser::{Flaw, Format, Parsed, Parser, ParserError, Role, Source};
 pub use state::State;
 pub use subject::topic_of;
 
 /// The compacted topic that stores the registry.
 pub const TOPIC: &str = "_schemas";
+/// The group in which Confluent's registry and Karapace elect their writer.
+pub const GROUP: &str = "schema-registry";
+/// Their protocol type in [`GROUP`].
+pub const PROTOCOL_TYPE: &str = "sr";
 /// The size limit for the text of one schema.
 pub const SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// The size limit for the body of a request, and for the key and the value of a [`Record`] together.

@@ -49,8 +49,17 @@ pub struct Parsed {
     pub text: String,
     /// Equal for two spellings of one schema, and different for all other schemas.
     pub identity: String,
-    /// Why a new version cannot have this schema. Another registry can have stored it, so it still has an identity.
-    pub flaw: Option<String>,
+    /// The rules that it breaks, although readers can use it.
+    pub flaws: Vec<Flaw>,
+}
+
+/// A reason to reject a new version. Another registry can have stored such a schema.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Flaw {
+    /// Names the place and the remedy. It is equal in each version that has this flaw.
+    pub reason: String,
+    /// Whether Java's serializers send such schemas. Only `validateNewSchemas=true` rejects them.
+    pub is_common: bool,
 }
 
 /// A side in the comparison of two schemas.

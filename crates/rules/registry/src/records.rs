@@ -8,6 +8,10 @@ use crate::{Record, subject};
 
 /// The hidden subject whose only version reserves an id. See [`reservation`].
 pub(crate) const RESERVATION: &str = "_yeoul.highest.id";
+/// Yeoul's field for the [owner](crate::Caller::owner) of a value. Other registries ignore it.
+pub(crate) const OWNER: &str = "yeoulOwner";
+/// Yeoul's field in a config whose alias comes from a principal with the permissions for its target.
+pub(crate) const ALIAS_CHECKED: &str = "yeoulAliasChecked";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, serde::Serialize)]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]

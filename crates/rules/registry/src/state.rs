@@ -8,7 +8,7 @@ use rpds::RedBlackTreeMapSync as Tree;
 use serde_json::{Map, Value, json};
 
 use crate::contract::merge;
-use crate::records::{self, Key, KeyType, RESERVATION, Spellings};
+use crate::records::{self, ALIAS_CHECKED, Key, KeyType, OWNER, RESERVATION, Spellings};
 use crate::schema::{LATEST, Reference, Schema};
 use crate::subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT};
 use crate::wire::{SchemaId, parse_guid};
@@ -53,6 +53,10 @@ impl Version {
         self.keys.update(records::schema_key(&self.subject, self.number), &value)
     }
 
+    fn owner(&self) -> Option<&str> {
+        self.unknown.get(OWNER)?.as_str()
+    }
+
     fn position(&self) -> (&str, i32) {
         (&self.subject, self.number)
     }
@@ -79,7 +83,38 @@ pub(crate) enum Term {
 pub(crate) struct Setting {
     pub value: Value,
     pub keys: Spellings,
+    pub is_alias_checked: bool,
+    owner: Option<String>,
     memory_bytes: usize,
+}
+
+/// An estimate of the registry's memory.
+#[derive(Clone, Debug, Default)]
+struct Memory {
+    bytes: usize,
+    bytes_by_owner: Tree<String, usize>,
+}
+
+impl Memory {
+    fn of(&self, owner: &str) -> usize {
+        self.bytes_by_owner.get(owner).copied().unwrap_or(0)
+    }
+
+    fn charge(&mut self, owner: Option<&str>, bytes: usize) {
+        self.bytes += bytes;
+        let Some(owner) = owner else { return };
+        let sum = self.of(owner) + bytes;
+        self.bytes_by_owner.insert_mut(owner.into(), sum);
+    }
+
+    fn release(&mut self, owner: Option<&str>, bytes: usize) {
+        self.bytes -= bytes;
+        let Some(owner) = owner else { return };
+        match self.of(owner) - bytes {
+            0 => _ = self.bytes_by_owner.remove_mut(owner),
+            rest => self.bytes_by_owner.insert_mut(owner.into(), rest),
+        }
+    }
 }
 
 /// All subjects, schemas and settings. A clone takes constant time.
@@ -91,8 +126,7 @@ pub struct State {
     /// The id in each context's [`records::reservation`].
     pub(crate) reservations: Tree<String, i32>,
     highest_id: i32,
-    /// An estimate.
-    pub(crate) memory_bytes: usize,
+    memory: Memory,
     /// Above this estimate of its memory, the registry accepts no additions.
     pub memory_bytes_max: Option<usize>,
 }
@@ -152,6 +186,16 @@ impl State {
         self.highest_id
     }
 
+    /// An estimate of the memory for all versions and settings.
+    pub fn memory_bytes(&self) -> usize {
+        self.memory.bytes
+    }
+
+    /// The part of that estimate for the records of an [owner](crate::Caller::owner).
+    pub fn memory_bytes_of(&self, owner: &str) -> usize {
+        self.memory.of(owner)
+    }
+
     /// The subject of each version with this id, without its context. Soft-deleted versions count.
     ///
     /// A subject of the default context hides its name in the others. Otherwise, a writer could evade its level and its mode.
@@ -193,7 +237,7 @@ impl State {
 
     fn insert(&mut self, version: Version) {
         self.remove(&version.subject, version.number);
-        self.memory_bytes += version.memory_bytes;
+        self.memory.charge(version.owner(), version.memory_bytes);
         let version = Arc::new(version);
         for term in version.terms() {
             let Some(list) = self.index.get_mut(&term) else {
@@ -208,7 +252,7 @@ impl State {
 
     fn remove(&mut self, subject: &str, number: i32) {
         let Some(version) = self.version(subject, number).filter(|old| old.number == number).cloned() else { return };
-        self.memory_bytes -= version.memory_bytes;
+        self.memory.release(version.owner(), version.memory_bytes);
         for term in version.terms() {
             let Some(list) = self.index.get_mut(&term) else { continue };
             if let Ok(at) = list.binary_search_by(|other| other.position().cmp(&version.position())) {
@@ -227,14 +271,19 @@ impl State {
 
     fn set(&mut self, name: (KeyType, String), spelling: &[u8], fields: Option<Map<String, Value>>) {
         let old = self.settings.get(&name);
-        self.memory_bytes -= old.map_or(0, |old| old.memory_bytes);
+        if let Some(old) = old {
+            self.memory.release(old.owner.as_deref(), old.memory_bytes);
+        }
         let keys = old.map(|old| old.keys.clone()).unwrap_or_default().with(spelling);
         self.settings.remove_mut(&name);
         if let Some(mut fields) = fields.filter(|fields| !fields.is_empty()) {
             let memory_bytes = spelling.len() + memory_bytes(&fields);
-            self.memory_bytes += memory_bytes;
+            let owner = fields.remove(OWNER).and_then(|owner| owner.as_str().map(str::to_owned));
+            let is_alias_checked = fields.remove(ALIAS_CHECKED).is_some();
+            self.memory.charge(owner.as_deref(), memory_bytes);
             fields.retain(|name, value| !value.is_null() && !["subject", "offset", "ts"].contains(&name.as_str()));
-            self.settings.insert_mut(name, Setting { value: fields.into(), keys, memory_bytes });
+            self.settings
+                .insert_mut(name, Setting { value: fields.into(), keys, is_alias_checked, owner, memory_bytes });
         }
     }
 
@@ -345,7 +394,7 @@ impl State {
 }
 
 /// Estimates the memory for a JSON object. Many small values need far more memory than their text.
-fn memory_bytes(fields: &Map<String, Value>) -> usize {
+pub(crate) fn memory_bytes(fields: &Map<String, Value>) -> usize {
     fn of(value: &Value) -> usize {
         64 + match value {
             Value::String(text) => text.len(),

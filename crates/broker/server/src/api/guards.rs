@@ -4,6 +4,7 @@
 //! handlers check single items, before they look anything up.
 
 use authorizer::{Check, checks};
+use config::keys::topic::YEOUL_REGISTRY_HIGHEST_ID;
 use protocol::messages::{self as m, FetchResponse};
 use protocol::{ErrorCode, Listener, Request};
 
@@ -145,7 +146,6 @@ with_error_code! {
     EnvelopeRequest: (checks::envelope::CLUSTER),
     FetchSnapshotRequest: (checks::fetch_snapshot::CLUSTER),
     HeartbeatRequest: (checks::heartbeat::GROUP, group_id),
-    JoinGroupRequest: (checks::join_group::GROUP, group_id),
     LeaveGroupRequest: (checks::leave_group::GROUP, group_id),
     ListConfigResourcesRequest: (checks::list_config_resources::CLUSTER),
     OffsetDeleteRequest: (checks::offset_delete::GROUP, group_id),
@@ -169,6 +169,30 @@ impl Guard for m::FetchRequest {
         crate::partitions::fetch_sessions::follower_id(self)?;
         Some(super::records::fetch::refused_request(self, access.check_cluster(checks::fetch::FOLLOWER).err()?))
     }
+}
+
+impl Guard for m::JoinGroupRequest {
+    fn denial(&self, access: &Access, _: &Call) -> Option<m::JoinGroupResponse> {
+        let check = checks::join_group::GROUP;
+        // Such a member makes Yeoul's schema registry read-only.
+        let is_registry = self.group_id == registry::GROUP && self.protocol_type == registry::PROTOCOL_TYPE;
+        let is_denied = access.check(check, &self.group_id).is_err()
+            || (is_registry && access.check(checks::produce::TOPIC, registry::TOPIC).is_err());
+        is_denied.then(|| m::JoinGroupResponse { error_code: check.error.code(), ..Default::default() })
+    }
+}
+
+/// Checks the names of a topic's new settings. The highest schema id can use up all ids, as an import can. Brokers raise it.
+pub(super) fn check_highest_id<'a>(
+    access: &Access,
+    topic: &str,
+    mut settings: impl Iterator<Item = &'a String>,
+) -> Result<(), ErrorCode> {
+    let is_changed = topic == registry::TOPIC && settings.any(|name| *name == YEOUL_REGISTRY_HIGHEST_ID.name);
+    if !is_changed || access.allows(checks::broker_heartbeat::CLUSTER, "") {
+        return Ok(());
+    }
+    access.check_cluster(checks::alter_configs::CLUSTER)
 }
 
 impl Guard for m::OffsetCommitRequest {

@@ -119,7 +119,7 @@ fn duty(node: &Node, image: &Image) -> Option<(Folder, Bookmark)> {
 /// Returns the folder of the backups, and the start of the topic at its leader.
 fn locate(node: &Node, image: &Image) -> Option<(Folder, Bookmark)> {
     let topic = image.topics.by_name(TOPIC).filter(|topic| topic.partition_count() == 1)?;
-    folder(node, image).zip(Bookmark::start_of(topic))
+    folder(node, image).zip(Bookmark::start_of(image, topic))
 }
 
 async fn follow(broker: &Broker, start: Bookmark) -> Result<(), Obstacle> {

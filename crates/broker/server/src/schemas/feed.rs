@@ -23,22 +23,28 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for which the leader waits for a new record.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// An offset in the log of one leadership. After an unclean election, the same offset can follow other records.
+/// An offset in the log of one leadership. After an unclean election or an erasure, the same offset can follow other records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Bookmark {
     pub(super) topic_id: Uuid,
     pub(super) leader: i32,
     pub(super) leader_epoch: i32,
+    /// A checksum of the topic's erasures. It changes again when the leader confirms one, because it can have learned it late.
+    pub(super) erasures: u32,
     /// The next offset to read.
     pub(super) offset: i64,
 }
 
 impl Bookmark {
     /// Returns `None` without a leader.
-    pub(super) fn start_of(topic: &metadata::Topic) -> Option<Bookmark> {
+    pub(super) fn start_of(image: &metadata::Image, topic: &metadata::Topic) -> Option<Bookmark> {
         let first = topic.partition(0)?;
         let (leader, leader_epoch) = (first.leading_broker()?, first.leader_epoch);
-        Some(Bookmark { topic_id: topic.id, leader, leader_epoch, offset: 0 })
+        let erasures = image.erasures.iter().filter(|it| it.request.topic_id == topic.id).fold(0, |sum, erasure| {
+            let sum = crc32c::crc32c_append(sum, &erasure.request.erasure_id.0);
+            crc32c::crc32c_append(sum, &[erasure.awaits(leader).into()])
+        });
+        Some(Bookmark { topic_id: topic.id, leader, leader_epoch, erasures, offset: 0 })
     }
 
     /// Fails unless this broker leads in the bookmark's epoch.
@@ -81,7 +87,7 @@ fn decode(mut bytes: Bytes) -> Option<Portion> {
 pub(crate) async fn answer(broker: &Broker, request: Bytes) -> Result<Bytes, ErrorCode> {
     let fields = |mut it: Reader| Ok::<_, DecodeError>((it.uuid()?, it.i32()?, it.i64()?, it.i8()? != 0));
     let (topic_id, leader_epoch, offset, waits) = fields(Reader::new(request)).or(Err(ErrorCode::InvalidRequest))?;
-    let from = Bookmark { topic_id, leader: broker.node.id, leader_epoch, offset };
+    let from = Bookmark { topic_id, leader: broker.node.id, leader_epoch, offset, ..Bookmark::default() };
     let Portion { log_start, high_watermark, is_latest, batches } = read_here(broker, from, waits).await?;
     Ok([&log_start.to_be_bytes()[..], &high_watermark.to_be_bytes(), &[is_latest.into()], &batches].concat().into())
 }

@@ -82,7 +82,7 @@ async fn watch_leader(broker: Arc<Broker>) {
     loop {
         if let Some(from) = broker.schemas.snapshot().position {
             match feed::read(&broker, from, true).await {
-                Ok(portion) if portion.high_watermark == from.offset => continue,
+                Ok(portion) if portion.high_watermark == from.offset && is_current(&broker.node, from) => continue,
                 Ok(_) => {}
                 Err(_) => sleep(FAILURE_PAUSE).await,
             }
@@ -93,6 +93,10 @@ async fn watch_leader(broker: Arc<Broker>) {
             sleep(FAILURE_PAUSE).await;
         }
     }
+}
+
+fn is_current(node: &Node, position: Bookmark) -> bool {
+    locate(node, &node.published()).ok().flatten() == Some(Bookmark { offset: 0, ..position })
 }
 
 async fn update(broker: &Arc<Broker>, replay: &mut Replay) -> Result<(), Unavailable> {
@@ -143,7 +147,9 @@ fn locate(node: &Node, committed: &CommittedImage) -> Result<Option<Bookmark>, U
     let Some(topic) = committed.image.topics.by_name(TOPIC) else { return Ok(None) };
     check_topic(topic.partition_count(), &topic_settings(committed, &node.config(), TOPIC))
         .map_err(Unavailable::lasting)?;
-    Bookmark::start_of(topic).map(Some).ok_or_else(|| Unavailable::now("the topic _schemas has no leader"))
+    Bookmark::start_of(&committed.image, topic)
+        .map(Some)
+        .ok_or_else(|| Unavailable::now("the topic _schemas has no leader"))
 }
 
 fn check_topic(partitions: usize, settings: &TopicConfig) -> Result<(), String> {

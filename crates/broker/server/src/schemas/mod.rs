@@ -19,8 +19,10 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use authorizer::checks::call_registry::{CHANGE, CHANGE_GLOBAL, READ, REGISTER};
 use bytes::Bytes;
+use config::keys::broker::YEOUL_STATE_PRINCIPAL_PERCENT;
 use protocol::{ApiKey, ErrorCode};
-use registry::{Outcome, Parser, Permission, Request, Response, State};
+use quota::StateLimit;
+use registry::{Caller, Outcome, Parser, Permission, Request, Response, State};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -218,8 +220,23 @@ impl Job {
     async fn decide_with(&self, snapshot: &Snapshot, parser: &dyn Parser) -> Outcome {
         let access = self.broker.access(&self.client, ApiKey::CALL_REGISTRY);
         let is_allowed = |permission: Permission<'_>| allows(&access, permission);
-        let outcome = registry::answer(&snapshot.state, &self.request, &is_allowed, parser);
+        let principal = self.client.identity.principal.as_str();
+        let caller = Caller {
+            allowed: &is_allowed,
+            has_authorizer: self.broker.security.authorizer.is_some(),
+            owner: access.is_restricted().then_some(principal),
+            room_bytes: self.room_bytes(&snapshot.state, principal),
+        };
+        let outcome = registry::answer(&snapshot.state, &self.request, caller, parser);
         long_work::in_turns(outcome, &self.broker.schemas.turns).await
+    }
+
+    fn room_bytes(&self, state: &State, principal: &str) -> usize {
+        let node = &self.broker.node;
+        let holder_percent = node.config().values().size(YEOUL_STATE_PRINCIPAL_PERCENT);
+        let limit = StateLimit { bytes_max: node.memory.registry_bytes, holder_percent };
+        let own_bytes = state.memory_bytes_of(principal);
+        limit.room(own_bytes, state.memory_bytes() - own_bytes)
     }
 
     async fn forward(&self, leader: i32) -> Option<Response> {

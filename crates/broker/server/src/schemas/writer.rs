@@ -16,7 +16,7 @@ use protocol::messages::incremental_alter_configs_request::{AlterConfigsResource
 use protocol::messages::{CreateTopicsRequest, DescribeGroupsRequest, IncrementalAlterConfigsRequest};
 use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Listener};
-use registry::{Outcome, Record, Response, TOPIC};
+use registry::{GROUP, Outcome, PROTOCOL_TYPE, Record, Response, TOPIC};
 use replica::Replica;
 use storage::{AppendError, AppendInfo, Appended, Origin};
 use tokio::time::{Instant, sleep, timeout};
@@ -30,8 +30,6 @@ use crate::node::Node;
 use crate::node::internal_topics::{self, CONSUMER_OFFSETS};
 use crate::partitions::Partition;
 
-/// The group in which Confluent's registry and Karapace elect their writer.
-const GROUP: &str = "schema-registry";
 /// The time for which the other writes wait for a parser.
 const DECISION_TIME_MAX: Duration = Duration::from_secs(1);
 /// A batch with several records stays below the default of `max.message.bytes`, which the topic of another registry can have.
@@ -138,11 +136,13 @@ async fn has_other_registry(broker: &Broker) -> Result<bool, Unavailable> {
     let published = broker.node.published();
     let Some(partition) = partition_in(&published.image, CONSUMER_OFFSETS, GROUP) else { return Ok(false) };
     let described = timeout(PATIENCE, describe_group(broker, partition.leading_broker())).await.ok().flatten();
-    match described
-        .map_or((ErrorCode::CoordinatorNotAvailable, 0), |group| (group.error_code.into(), group.members.len()))
-    {
-        (ErrorCode::None | ErrorCode::GroupIdNotFound, members) => Ok(members > 0),
-        (error, _) => Err(Unavailable::now(format_args!(
+    // With an authorizer, only a principal that may write the topic can join with this protocol type.
+    let counts = |group: &DescribedGroup| group.protocol_type == PROTOCOL_TYPE || broker.security.authorizer.is_none();
+    match described.as_ref().map_or(ErrorCode::CoordinatorNotAvailable, |group| group.error_code.into()) {
+        ErrorCode::None | ErrorCode::GroupIdNotFound => {
+            Ok(described.filter(counts).is_some_and(|group| !group.members.is_empty()))
+        }
+        error => Err(Unavailable::now(format_args!(
             "another registry may run, and the coordinator of its group {GROUP} has the error {}",
             error.name()
         ))),

@@ -79,16 +79,16 @@ pub fn value(schema: &Avro, json: &str) -> Result<Vec<u8>, String> {
     })
 }
 
-pub fn check_defaults(schema: &Avro) -> Result<(), String> {
+pub fn wrong_defaults(schema: &Avro) -> impl Iterator<Item = String> {
     let mut encoder = Encoder { nodes: &schema.nodes, out: Vec::new(), steps: 0 };
-    let mut fields = schema.nodes[schema.first_own..].iter().flat_map(Node::fields);
-    match fields.find(|it| it.notes.default.is_some() && encoder.default(it, 0, Origin::Check).is_err()) {
-        Some(Field { name, id, .. }) => Err(format!(
-            "the default of the field `{name}` does not have its type {}. Change the default, or use a union with its type",
+    let fields = schema.nodes[schema.first_own..].iter().flat_map(Node::fields);
+    let wrong = fields.filter(move |it| it.notes.default.is_some() && encoder.default(it, 0, Origin::Check).is_err());
+    wrong.map(|Field { name, id, .. }| {
+        format!(
+            "the default of the field `{name}` does not have its type {:.1000}. Change the default, or use a union with its type",
             schema.describe(*id)
-        )),
-        None => Ok(()),
-    }
+        )
+    })
 }
 
 fn explain(schema: &Avro, Misfit(problem, mut path): Misfit) -> String {

@@ -118,6 +118,7 @@ impl Avro {
 
 impl Parser {
     fn text(&mut self, text: &str) -> Result<Id, String> {
+        let text = &*crate::without_comments(text);
         serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|why| format!("the schema is not JSON: {why}"))?;
         let (mut tokens, first) = (Vec::new(), self.schema.nodes.len());
         // A record in a union needs four levels of JSON.

@@ -119,7 +119,7 @@ impl Language for JsonSchema {
         compact(&document, 0, normalize, &mut text);
         // Karapace sorts the keys of a schema before it stores it.
         compact(&document, 0, true, &mut identity);
-        Ok(Parsed { text, identity, flaw: None })
+        Ok(Parsed { text, identity, flaws: Vec::new() })
     }
 
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>> {

@@ -6,6 +6,7 @@ use prost_reflect::{FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, On
 use registry::Role;
 
 use super::entry_fields;
+use super::names::declared;
 use super::print::{declared_oneof, map_type, type_name};
 
 const REASONS_MAX: usize = 20;
@@ -158,7 +159,7 @@ fn local_name(message: &MessageDescriptor) -> &str {
 }
 
 fn subject(field: &FieldDescriptor) -> String {
-    format!("The field `{}` (number {})", field.full_name(), field.number())
+    format!("The field `{}` (number {})", declared(field.full_name()), field.number())
 }
 
 fn declaration(field: &FieldDescriptor) -> String {

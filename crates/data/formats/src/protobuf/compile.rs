@@ -10,6 +10,7 @@ use protox::file::File;
 use registry::{LEVELS_MAX, SCHEMA_BYTES_MAX};
 
 use super::limits::{Limits, ascii};
+use super::names;
 
 /// Confluent's name for the file of a schema.
 const ROOT: &str = "default";
@@ -25,10 +26,20 @@ pub fn descriptor_bytes(text: &str) -> Option<Vec<u8>> {
 
 /// With `drops_options`, custom options need no definition, as in Confluent's registry.
 pub fn compile(text: &str, references: &[(String, String)], drops_options: bool) -> Result<FileDescriptor, String> {
-    let references = references.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
-    let (pool, limits) = (DescriptorPool::new(), Limits::new(drops_options));
-    let mut linker = Linker { references, pool, limits, open: Vec::new(), public_paths: 0 };
-    linker.add_text(ROOT, text)
+    let new_linker = |needs_suffixes| Linker {
+        references: references.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect(),
+        pool: DescriptorPool::new(),
+        limits: Limits::new(drops_options),
+        open: Vec::new(),
+        public_paths: 0,
+        needs_suffixes,
+    };
+    let mut linker = new_linker(false);
+    match linker.add_text(ROOT, text) {
+        // After an error, the library's pool has wrong extensions.
+        Err(_) if linker.needs_suffixes => new_linker(true).add_text(ROOT, text),
+        result => result,
+    }
 }
 
 fn built_in(name: &str) -> Option<String> {
@@ -52,6 +63,16 @@ fn located(error: impl std::fmt::Debug) -> String {
     }
 }
 
+fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
+    if let Ok(file) = File::from_source(name, &ascii(text)) {
+        return Ok(file.into());
+    }
+    let file = File::from_source(name, &ascii(&names::escaped(text))).map_err(|it| names::unescaped(&located(it)))?;
+    let file = FileDescriptorProto { source_code_info: None, ..file.into() };
+    let bytes = names::edited(&file.encode_to_vec(), names::unescape)?;
+    FileDescriptorProto::decode(&*bytes).map_err(located)
+}
+
 struct Linker<'a> {
     references: BTreeMap<&'a str, &'a str>,
     pool: DescriptorPool,
@@ -59,6 +80,8 @@ struct Linker<'a> {
     /// The files that wait for their imports.
     open: Vec<String>,
     public_paths: usize,
+    /// Whether the library has rejected a file, perhaps for similar [`names`].
+    needs_suffixes: bool,
 }
 
 impl Linker<'_> {
@@ -85,7 +108,7 @@ impl Linker<'_> {
         let bytes = descriptor_bytes(text);
         let mut file = match bytes.as_deref().map(FileDescriptorProto::decode) {
             Some(file) => file.map_err(|_| "the schema is neither .proto text nor a descriptor in base64")?,
-            None => File::from_source(name, &ascii(text)).map_err(located)?.into(),
+            None => parse(name, text)?,
         };
         // Some clients register descriptor.proto itself. The library works only with its own version.
         if file.package() == "google.protobuf"
@@ -120,10 +143,12 @@ impl Linker<'_> {
         let named = |file| FileDescriptorProto { name: Some(name.to_owned()), source_code_info: None, ..file };
         // An appended field replaces the earlier one.
         let renamed = |bytes| [bytes, named(FileDescriptorProto::default()).encode_to_vec()].concat();
-        let added = match bytes.map(renamed) {
-            Some(bytes) => self.pool.decode_file_descriptor_proto(&*bytes),
-            None => self.pool.add_file_descriptor_proto(named(file)),
-        };
+        let mut bytes = bytes.map_or_else(|| named(file).encode_to_vec(), renamed);
+        if self.needs_suffixes {
+            bytes = names::edited(&bytes, names::add_suffixes)?;
+        }
+        let added = self.pool.decode_file_descriptor_proto(&*bytes);
+        self.needs_suffixes |= added.is_err();
         added.map_err(located)?;
         self.import(name)
     }

@@ -4,6 +4,7 @@ use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Timelike};
 use columns::{DAY_NS, Payload, Primitive};
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage, Value};
 
+use super::names::declared;
 use super::{Known, declared_fields, declared_scale, entry_fields, sorted_entries};
 
 type Written = Result<(), &'static str>;
@@ -12,7 +13,7 @@ type Written = Result<(), &'static str>;
 pub fn message(message: &DynamicMessage, out: &mut Payload) -> Written {
     out.begin_struct()?;
     for field in declared_fields(&message.descriptor()) {
-        out.name(field.name());
+        out.name(declared(field.name()));
         let has_default =
             || field.field_descriptor_proto().default_value.is_some() && field.containing_oneof().is_none();
         if !field.supports_presence() || message.has_field(&field) || has_default() {
@@ -37,7 +38,7 @@ fn value(field: &FieldDescriptor, item: &Value, out: &mut Payload) -> Written {
         Value::String(it) => out.string(it),
         Value::Bytes(it) => out.bytes(it),
         Value::EnumNumber(number) => match field.kind().as_enum().and_then(|all| all.get_value(*number)) {
-            Some(symbol) => out.string(symbol.name()),
+            Some(symbol) => out.string(declared(symbol.name())),
             None => out.string(&number.to_string()),
         },
         Value::Message(it) => known(field, it, out).map_or_else(|| message(it, out), Ok)?,
@@ -99,7 +100,7 @@ pub fn example(message: MessageDescriptor, outer: &mut Vec<MessageDescriptor>, o
     out.begin_struct()?;
     outer.push(message.clone());
     for field in declared_fields(&message) {
-        out.name(field.name());
+        out.name(declared(field.name()));
         if let Some([_, values]) = entry_fields(&field) {
             out.begin_map()?;
             example_value(&values, outer, out.name(""))?;

@@ -8,6 +8,7 @@ use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::encode_varint;
 use prost_reflect::{DynamicMessage, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor, Value};
 
+use super::names::declared;
 use super::print::{map_type, type_name};
 use super::{Known, declared_scale, entry_fields};
 
@@ -27,7 +28,8 @@ pub fn first_fitting(file: &FileDescriptor, json: &Document) -> Result<Vec<u8>, 
 }
 
 fn named(kind: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
-    kind.get_field_by_name(name).or_else(|| kind.get_field_by_json_name(name))
+    let suffixed = || kind.fields().find(|field| declared(field.name()) == name);
+    kind.get_field_by_name(name).or_else(suffixed).or_else(|| kind.get_field_by_json_name(name))
 }
 
 fn message(kind: &MessageDescriptor, json: &Document, object: usize) -> Result<DynamicMessage, String> {
@@ -100,7 +102,10 @@ fn scalar(kind: &Kind, json: &Document, at: usize) -> Option<Value> {
         Kind::Bool => Value::Bool(text.parse().ok()?),
         Kind::String if json.is_string(at) => Value::String(text.into_owned()),
         Kind::Bytes if json.is_string(at) => Value::Bytes(BASE64.decode(text.as_bytes()).ok()?.into()),
-        Kind::Enum(all) => Value::EnumNumber(all.get_value_by_name(&text).map(|it| it.number()).or(text.parse().ok())?),
+        Kind::Enum(all) => {
+            let value = all.get_value_by_name(&text).or_else(|| all.values().find(|it| declared(it.name()) == text));
+            Value::EnumNumber(value.map(|it| it.number()).or(text.parse().ok())?)
+        }
         _ => return None,
     })
 }

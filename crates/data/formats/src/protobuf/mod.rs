@@ -7,6 +7,7 @@ mod compile;
 mod decode;
 mod encode;
 mod limits;
+mod names;
 mod print;
 
 use std::any::Any;
@@ -98,7 +99,7 @@ impl Language for Protobuf {
     fn parsed(&self, normalize: bool) -> Result<Parsed, String> {
         let identity = if self.lacks_options { self.text.clone() } else { print::identity(&self.file, normalize) };
         let text = if normalize && !self.lacks_options { print::file(&self.file, true) } else { self.text.clone() };
-        Ok(Parsed { text, identity, flaw: None })
+        Ok(Parsed { text, identity, flaws: Vec::new() })
     }
 
     fn incompatibilities(&self, writer: &dyn Any, new: Role) -> Option<Vec<String>> {
@@ -129,7 +130,7 @@ impl Language for Protobuf {
     }
 
     fn serialized(&self) -> Result<String, String> {
-        Ok(BASE64.encode(&self.file.encode_to_vec()))
+        Ok(BASE64.encode(&names::edited(&self.file.encode_to_vec(), names::remove_suffix)?))
     }
 }
 

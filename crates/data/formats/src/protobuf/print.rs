@@ -7,9 +7,10 @@ use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{
     DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MessageDescriptor,
-    OneofDescriptor, ServiceDescriptor, Syntax, Value,
+    MethodDescriptor, OneofDescriptor, ServiceDescriptor, Syntax, Value,
 };
 
+use super::names::declared;
 use super::{declared_fields, entry_fields, sorted_entries};
 
 /// With `normalize`, it sorts imports, fields and reservations.
@@ -18,7 +19,8 @@ pub fn file(file: &FileDescriptor, normalize: bool) -> String {
 }
 
 /// Also ignores the order of imports, and the place of oneofs and nested messages among the fields.
-/// Confluent's registry and Karapace change these before they store a schema.
+/// Confluent's registry and Karapace change these before they store a schema. With `normalize`, only the order of
+/// messages and groups counts, and the first value of an enum and of each of its numbers.
 pub fn identity(file: &FileDescriptor, normalize: bool) -> String {
     print(file, normalize, true)
 }
@@ -39,7 +41,7 @@ fn print(file: &FileDescriptor, normalize: bool, is_identity: bool) -> String {
     printer.options(&file.options());
     printer.gap();
     printer.types(&mut file.messages().collect(), file.enums(), file.extensions());
-    file.services().for_each(|service| printer.service(&service));
+    printer.by_name(file.services(), ServiceDescriptor::name).iter().for_each(|service| printer.service(service));
     printer.text
 }
 
@@ -85,8 +87,17 @@ impl Printer {
         let mut lines = Vec::from_iter(lines);
         if self.normalize || self.is_identity {
             lines.sort();
+            lines.dedup();
         }
         lines.into_iter().for_each(|line| self.line(line));
+    }
+
+    fn by_name<T>(&self, items: impl Iterator<Item = T>, name: fn(&T) -> &str) -> Vec<T> {
+        let mut items = Vec::from_iter(items);
+        if self.normalize && self.is_identity {
+            items.sort_by(|a, b| name(a).cmp(name(b)));
+        }
+        items
     }
 
     fn block(&mut self, head: String, body: impl FnOnce(&mut Printer)) {
@@ -108,13 +119,13 @@ impl Printer {
         enums: impl Iterator<Item = EnumDescriptor>,
         extensions: impl Iterator<Item = ExtensionDescriptor>,
     ) {
-        for extension in extensions {
+        for extension in self.by_name(extensions, ExtensionDescriptor::name) {
             let proto = extension.field_descriptor_proto();
             self.messages_before(proto, &extension.kind(), pending);
             self.block(format!("extend {}", proto.extendee()), |it| it.field(proto, &extension.options(), pending));
         }
         pending.drain(..).for_each(|message| self.message(&message));
-        enums.for_each(|item| self.enumeration(&item));
+        self.by_name(enums, EnumDescriptor::name).iter().for_each(|item| self.enumeration(item));
     }
 
     /// The field of a map or group also declares its message, so all earlier messages must precede the field.
@@ -137,11 +148,21 @@ impl Printer {
         let mut fields = self.field_order(message);
         if self.is_identity && !has_group(message) {
             fields.sort_by_key(|field| declared_oneof(field).is_some());
-            pending.make_contiguous().sort_by_key(|child| !child.is_map_entry());
+        }
+        if self.is_identity {
+            // Java declares the entries of maps as messages, with its own names and order.
+            let maps = fields.iter().filter(|field| field.is_map());
+            let entries = BTreeSet::from_iter(maps.map(|it| it.field_descriptor_proto().type_name()));
+            pending.retain(|child| !entries.contains(&*format!(".{}", child.full_name())));
         }
         let oneof_of = |field: &FieldDescriptor| field.field_descriptor_proto().oneof_index;
         fields.iter().for_each(|field| oneofs.entry(oneof_of(field)).or_default().push(field));
         for field in &fields {
+            if let Some(kind) = map_type(field).filter(|_| self.is_identity) {
+                let options = bracketed(field_options(field.field_descriptor_proto(), &field.options()));
+                self.line(format!("{kind} {} = {}{options};", declared(field.name()), field.number()));
+                continue;
+            }
             let Some(oneof) = declared_oneof(field) else {
                 self.messages_before(field.field_descriptor_proto(), &field.kind(), &mut pending);
                 self.field(field.field_descriptor_proto(), &field.options(), &mut pending);
@@ -161,7 +182,8 @@ impl Printer {
 
     fn field_order(&self, message: &MessageDescriptor) -> Vec<FieldDescriptor> {
         let maps = message.fields().filter(|field| field.is_map());
-        let keeps_indexes = !has_group(message) && maps.is_sorted_by_key(|field| field.path().last().copied());
+        let keeps_indexes =
+            !has_group(message) && (self.is_identity || maps.is_sorted_by_key(|field| field.path().last().copied()));
         if self.normalize && keeps_indexes { message.fields().collect() } else { declared_fields(message).collect() }
     }
 
@@ -172,7 +194,8 @@ impl Printer {
             _ if field.proto3_optional() || !self.is_proto3 && field.oneof_index.is_none() => "optional ",
             _ => "",
         };
-        let (name, rest) = (field.name(), format!("= {}{}", field.number(), bracketed(field_options(field, options))));
+        let name = declared(field.name());
+        let rest = format!("= {}{}", field.number(), bracketed(field_options(field, options)));
         match pending.pop_front_if(|message| declares(field, message)) {
             Some(group) if field.r#type() == Type::Group => {
                 self.block(format!("{label}group {} {rest}", group.name()), |printer| printer.members(&group));
@@ -205,7 +228,7 @@ impl Printer {
             }
             for value in values {
                 let options = bracketed(assignments(&value.options(), false));
-                printer.line(format!("{} = {}{options};", value.name(), value.number()));
+                printer.line(format!("{} = {}{options};", declared(value.name()), value.number()));
             }
         });
     }
@@ -214,7 +237,7 @@ impl Printer {
         let side = |streams, it: MessageDescriptor| [if streams { "stream ." } else { "." }, it.full_name()].concat();
         self.block(format!("service {}", service.name()), |printer| {
             printer.options(&service.options());
-            for method in service.methods() {
+            for method in printer.by_name(service.methods(), MethodDescriptor::name) {
                 let input = side(method.is_client_streaming(), method.input());
                 let output = side(method.is_server_streaming(), method.output());
                 let head = format!("rpc {} ({input}) returns ({output})", method.name());
@@ -236,7 +259,7 @@ fn has_group(message: &MessageDescriptor) -> bool {
 fn declares(field: &FieldDescriptorProto, message: &MessageDescriptor) -> bool {
     let is_map = message.is_map_entry()
         && field.label() == Label::Repeated
-        && message.name() == camel_case(&format!("_{}_entry", field.name()));
+        && message.name() == camel_case(&format!("_{}_entry", declared(field.name())));
     (is_map || field.r#type() == Type::Group) && field.type_name().strip_prefix('.') == Some(message.full_name())
 }
 
@@ -255,6 +278,7 @@ fn field_options(field: &FieldDescriptorProto, options: &DynamicMessage) -> Vec<
         _ => value.clone(),
     });
     let json_name = field.json_name.as_ref().filter(|name| **name != camel_case(field.name()));
+    let json_name = json_name.map(|it| if declared(field.name()) == field.name() { it.as_str() } else { declared(it) });
     let special =
         [default.map(|it| format!("default = {it}")), json_name.map(|it| format!("json_name = {}", quoted(it)))];
     special.into_iter().flatten().chain(assignments(options, false)).collect()

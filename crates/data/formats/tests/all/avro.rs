@@ -178,11 +178,23 @@ fn an_invalid_schema_is_rejected_with_the_reason() {
         (&record("a-b", &[]), "`a-b`"),
     ] {
         let why = with_references(&record("R", &[("a", kind)]), &[])
-            .and_then(|it| it.parsed(false)?.flaw.map_or(Ok(()), Err))
+            .and_then(|it| it.parsed(false)?.flaws.pop().map_or(Ok(()), |flaw| Err(flaw.reason)))
             .unwrap_err();
         assert!(why.contains(reason), "{why}");
     }
     assert!(schema(&record("a-b", &[("a", "'int','default':null")])).to_json(&[0]).is_ok());
+}
+
+#[test]
+fn the_names_and_comments_of_java_are_accepted() {
+    let text = record("shop-db.2024.주문", &[("이름", r"'string','doc':'a\'//b/*c*/'")]);
+    let commented = schema(&format!("// the shop's\n/* a\n * b */{text}// end"));
+    let parsed = commented.parsed(false).unwrap();
+    assert_eq!(parsed, schema(&text).parsed(false).unwrap());
+    assert!(parsed.text.contains("//b/*c*/"));
+    assert_eq!(Vec::from_iter(parsed.flaws.iter().map(|flaw| flaw.is_common)), [true; 4]);
+    assert_eq!(commented.to_json(&commented.encode(r#"{"이름":"a"}"#).unwrap()).unwrap(), r#"{"이름":"a"}"#);
+    assert!(with_references(&format!("{text} /* open"), &[]).is_err());
 }
 
 #[test]
@@ -211,7 +223,7 @@ fn hostile_schemas_and_values_end_with_an_error() {
     assert!(with_references(&nested(101), &[]).is_err() && with_references(&"[".repeat(1 << 20), &[]).is_err());
     let endless = schema(&record("R", &[("a", "'R','default':{}")]));
     assert!(endless.to_json(&[]).is_err() && endless.encode("{}").is_err());
-    assert!(endless.parsed(false).unwrap().flaw.is_some());
+    assert!(!endless.parsed(false).unwrap().flaws.is_empty());
     assert!(schema("{'type':'array','items':'null'}").to_json(b"\xfe\xff\xff\xff\xff\x0f\0").is_err());
     let level = |at: usize| {
         record(&format!("R{}", at + 1), &["a", "b", "c", "d"].map(|name| (name, "'@'"))).replace('@', &format!("R{at}"))

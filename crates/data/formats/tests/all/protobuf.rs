@@ -39,6 +39,52 @@ const ORDER: &str = r#"syntax = "proto3"; package shop;
     enum State { NEW = 0; PAID = 1; }
     message Refund { string reason = 1; }"#;
 
+const LENIENT: &str = r#"syntax = "proto3"; package 11st.shop-db; // The shop's rows
+    message 주문 {
+        reserved "_old", "옛날"; int32 id = 1; optional string _id = 2 [(confluent.field_meta) = { doc: "a-b" }];
+        int32 user_id = 3; int32 userId = 4; map<string, .11st.shop-db.Line-Item> 품목 = 5; A a = 6; B b = 7;
+        enum A { NONE = 0; LOW = -1; } enum B { 없음 = 0; NONE = 0x1; }
+    }
+    message Line-Item { bool is-new = 1; }"#;
+
+#[test]
+fn the_names_that_confluent_accepts_reach_values_and_descriptors() {
+    let json = r#"{"id":1,"_id":"x","user_id":3,"userId":4,"품목":{"k":{"is-new":true}},"a":"LOW","b":"NONE"}"#;
+    let descriptor = schema(LENIENT).serialized().unwrap();
+    for lenient in [schema(LENIENT), schema(&descriptor)] {
+        assert_eq!(lenient.to_json(&lenient.encode(json).unwrap()).unwrap(), json);
+        assert!(!columns(&lenient, &[0]).contains('#'));
+    }
+    let bytes = data_encoding::BASE64.decode(descriptor.as_bytes()).unwrap();
+    assert!(["d#", "E#", "YEOUL"].iter().all(|mark| !String::from_utf8_lossy(&bytes).contains(mark)));
+    for twice in [
+        "message M { bool a = 1; bool _a = 2; bool a = 3; }",
+        "message M { bool a = 1; bool _a = 2; bool _a = 3; }",
+        "enum E { A = 0; A = 1; }",
+    ] {
+        assert!(parse(&format!("syntax = 'proto3'; {twice}"), &[]).is_err(), "{twice}");
+    }
+}
+
+#[test]
+fn normalization_ignores_each_order_without_meaning() {
+    let identity = |text: String| schema(&text).parsed(true).unwrap().identity;
+    let entry = "message aEntry { option map_entry = true; optional string key = 1; optional M value = 2; }";
+    for (frame, first, second) in [
+        ("message M { @ }", "map<string, M> a = 1;", "map<string, bool> b = 2;"),
+        ("message M { @ }", "oneof a { bool id = 1; }", "oneof b { bool _id = 2; }"),
+        ("message M { @ }", "enum A { X = 0; }", "enum B { X = 0; }"),
+        ("message M { extensions 1 to 9; } extend M { @ }", "optional M a = 1;", "optional M b = 2;"),
+        ("message M {} service S { @ }", "rpc A (M) returns (M);", "rpc B (M) returns (M);"),
+        ("@", "service A {}", "service B {}"),
+    ] {
+        let [one, other] = [[first, second], [second, first]].map(|it| identity(frame.replace('@', &it.concat())));
+        assert_eq!(one, other);
+    }
+    let from_java = identity(format!("message M {{ repeated aEntry a = 1; {entry} }}"));
+    assert_eq!(from_java, identity("message M { map<string, M> a = 1; }".into()));
+}
+
 #[test]
 fn text_and_descriptor_have_one_identity_and_lose_nothing() {
     let old = r#"message A { reserved 5, 7 to 9; reserved "x"; extensions 100 to max; message Early {}
@@ -47,7 +93,7 @@ fn text_and_descriptor_have_one_identity_and_lose_nothing() {
         enum E { option allow_alias = true; Z = 3; Y = -1 [deprecated = true]; X = 3; reserved 10 to max; }
         extend A { optional E e = 100 [default = Y]; }
         service S { rpc Get (A) returns (A); rpc Call (stream A) returns (A) { option deprecated = true; } }"#;
-    for text in [ORDER, old] {
+    for text in [ORDER, old, LENIENT] {
         let (first, second) = (schema(text), schema(&schema(text).serialized().unwrap()));
         assert!(second.parsed(false).unwrap().text.starts_with("syntax = "));
         for normalize in [false, true] {

@@ -35,7 +35,7 @@ impl Call<'_> {
             Some(number) => vec![self.find_version(subject, number, false).map_err(|_| no_version(number))?],
         };
         let (proposal, verbose) = (self.proposal(subject)?, self.flag("verbose"));
-        let messages = match self.validate(&proposal).await {
+        let messages = match self.validate(subject, &proposal).await {
             Ok(()) => self.conflict(&proposal, versions).await?.map(|(_, reasons)| reasons).unwrap_or_default(),
             Err(ParserError::Invalid(reason)) if verbose => vec![format!("Invalid schema: {reason}")],
             Err(error) => return Err(error.into()),

@@ -1,5 +1,6 @@
 //! Confluent's REST API: the routes, the parameters and the permissions.
 
+mod aliases;
 mod compatibility;
 mod deletion;
 mod reading;
@@ -12,11 +13,11 @@ use std::fmt::Display;
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
 
-use crate::records::{KeyType, RESERVATION};
+use crate::records::{KeyType, OWNER, RESERVATION};
 use crate::schema::LATEST;
-use crate::state::Version;
+use crate::state::{Version, memory_bytes};
 use crate::subject::{self, DEFAULT_CONTEXT, topic_of};
-use crate::{BODY_BYTES_MAX, Outcome, Parser, ParserError, Permission, Record, Request, Response, State};
+use crate::{BODY_BYTES_MAX, Caller, Outcome, Parser, ParserError, Permission, Record, Request, Response, State};
 
 const SUBJECT_BYTES_MAX: usize = 1024;
 const LIST_BYTES_MAX: usize = 64 << 20;
@@ -78,17 +79,11 @@ impl From<Response> for Outcome {
 
 /// Answers a request. It changes nothing, so the caller can drop or repeat it.
 ///
-/// `allowed` also filters lists: only the status 403 means that it denied the request.
 /// The records of the outcome are valid only directly after `state`.
-pub async fn answer(
-    state: &State,
-    request: &Request,
-    allowed: &(dyn Fn(Permission<'_>) -> bool + Sync),
-    parser: &dyn Parser,
-) -> Outcome {
+pub async fn answer(state: &State, request: &Request, caller: Caller<'_>, parser: &dyn Parser) -> Outcome {
     let (context, path) = request.route();
     let path: Vec<&str> = path.iter().map(String::as_str).collect();
-    let call = Call { state, request, allowed, parser, context };
+    let call = Call { state, request, caller, parser, context };
     call.route(&path).await.unwrap_or_else(Outcome::from)
 }
 
@@ -113,7 +108,7 @@ impl Request {
 struct Call<'a> {
     state: &'a State,
     request: &'a Request,
-    allowed: &'a (dyn Fn(Permission<'_>) -> bool + Sync),
+    caller: Caller<'a>,
     parser: &'a dyn Parser,
     context: String,
 }
@@ -126,7 +121,7 @@ impl<'a> Call<'a> {
             ("GET", ["schemas", "types"]) => reply(json!(["JSON", "PROTOBUF", "AVRO"])),
             ("GET", ["schemas", kind @ ("ids" | "guids"), id, part @ ..]) => self.by_id(kind, id, part).await,
             ("GET", ["subjects"]) => self.list_subjects(),
-            (method, ["subjects", name, rest @ ..]) => self.route_subject(method, &self.subject(name), rest).await,
+            (method, ["subjects", name, rest @ ..]) => self.route_name(method, name, rest).await,
             ("POST", ["compatibility", "subjects", name, "versions", number @ ..]) if number.len() < 2 => {
                 self.test_compatibility(&self.subject(name), number.first().copied()).await
             }
@@ -154,14 +149,6 @@ impl<'a> Call<'a> {
             (_, [] | ["versions"] | ["versions", _]) => Err(wrong_method()),
             _ => Err(no_route()),
         }
-    }
-
-    /// The subject that a name in the path means. Permissions apply to the target of an alias.
-    fn subject(&self, name: &str) -> String {
-        let name = subject::qualify(&self.context, name);
-        let alias = self.state.setting(KeyType::Config, &name).and_then(|config| config.value["alias"].as_str());
-        let alias = alias.filter(|alias| !alias.is_empty());
-        alias.map(|alias| subject::qualify(subject::split(&name).0, alias)).unwrap_or(name)
     }
 
     fn parameters(&self, name: &str) -> impl Iterator<Item = String> {
@@ -204,11 +191,11 @@ impl<'a> Call<'a> {
     }
 
     fn require(&self, permission: Permission<'_>) -> Answer<()> {
-        if (self.allowed)(permission) { Ok(()) } else { Err(denied(permission)) }
+        if (self.caller.allowed)(permission) { Ok(()) } else { Err(denied(permission)) }
     }
 
     fn sees(&self, subject: &str) -> bool {
-        (self.allowed)(Permission::Describe(topic_of(subject)))
+        (self.caller.allowed)(Permission::Describe(topic_of(subject)))
     }
 
     /// Whether the caller sees a subject that contains one of `versions`, or references it through any chain.
@@ -230,16 +217,28 @@ impl<'a> Call<'a> {
         if self.may_read(versions) { Ok(()) } else { self.require(Permission::Describe(topic_of(subject))) }
     }
 
+    /// The field that charges a record to the caller.
+    fn ownership(&self) -> Map<String, Value> {
+        self.caller.owner.iter().map(|owner| (OWNER.to_owned(), json!(owner))).collect()
+    }
+
     /// Checks the limits for a record that adds to the state. An unreadable record would lose its id.
     fn admit(&self, record: Record) -> Answer<Record> {
         if record.key.len() + record.value.as_ref().map_or(0, |value| value.len()) > BODY_BYTES_MAX {
             return Err(Code::TooLarge.because(format!("The record would have more than {BODY_BYTES_MAX} bytes.")));
         }
-        serde_json::from_slice::<Value>(record.value.as_deref().unwrap_or_default()).map_err(invalid_schema)?;
-        if let Some(limit) = self.state.memory_bytes_max.filter(|&limit| self.state.memory_bytes > limit) {
+        let fields = serde_json::from_slice(record.value.as_deref().unwrap_or_default()).map_err(invalid_schema)?;
+        if let Some(limit) = self.state.memory_bytes_max.filter(|&limit| self.state.memory_bytes() > limit) {
             return Err(Code::NotPermitted.because(format!(
                 "The registry is full: it has {} MiB, its share of the broker's memory. Delete unused subjects permanently.",
                 limit >> 20
+            )));
+        }
+        if let Some(owner) = self.caller.owner.filter(|_| memory_bytes(&fields) > self.caller.room_bytes) {
+            return Err(Code::NotPermitted.because(format!(
+                "The share of {owner} in the registry's memory is full: it has {} KiB. Delete unused subjects permanently, \
+                 or raise yeoul.state.principal.percent.",
+                self.state.memory_bytes_of(owner) >> 10
             )));
         }
         Ok(record)

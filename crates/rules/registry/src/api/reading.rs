@@ -40,7 +40,7 @@ impl<'a> Call<'a> {
     pub(super) fn list_contexts(&self) -> Answer {
         let mut contexts: BTreeSet<_> = self.subjects().map(|versions| versions[0].context()).collect();
         contexts.insert(DEFAULT_CONTEXT);
-        contexts.extend(self.state.contexts().filter(|_| (self.allowed)(Permission::AlterClusterConfigs)));
+        contexts.extend(self.state.contexts().filter(|_| (self.caller.allowed)(Permission::AlterClusterConfigs)));
         let prefix = self.parameter("contextPrefix").unwrap_or_default();
         self.page(contexts.into_iter().filter(|context| context.starts_with(&prefix)), Value::from)
     }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Answer, Call, Code, check_name, invalid_schema, no_schema, reply, write};
-use crate::contract::{Contract, VERSION_PROPERTY, is_well_formed};
+use crate::contract::{Contract, VERSION_PROPERTY, is_well_formed, merge};
 use crate::records::{self, KeyType};
 use crate::schema::{LATEST, Schema};
 use crate::state::{Term, Version};
@@ -16,7 +16,7 @@ use crate::subject::{self, ALL_CONTEXTS, DEFAULT_CONTEXT, topic_of};
 use crate::wire::SchemaId;
 use crate::{Format, Outcome, Parsed, ParserError, Permission, REFERENCES_MAX, Record, SCHEMA_BYTES_MAX, Source};
 
-/// The limit for the schemas of other subjects that one registration parses.
+/// The limit for the stored schemas that a registration searches for a twin, or for its flaws.
 const CANDIDATES_MAX: usize = 32;
 
 /// The schema in a request.
@@ -74,7 +74,7 @@ impl<'a> Call<'a> {
         self.check_subject(subject, &proposal)?;
         let number = self.next_number(subject, &proposal)?;
         if proposal.id.is_none() {
-            self.validate(&proposal).await?;
+            self.validate(subject, &proposal).await?;
             self.check_references(subject, &proposal.schema)?;
             self.require_compatible(subject, &proposal).await?;
             if proposal.number.is_some() || !proposal.contract.property(VERSION_PROPERTY).is_null() {
@@ -82,7 +82,8 @@ impl<'a> Call<'a> {
             }
         }
         let (id, guid, schema) = self.identify(subject::split(subject).0, &proposal).await?;
-        let version = Version { subject: subject.into(), number, id, guid, schema, ..Version::default() };
+        let unknown = self.ownership();
+        let version = Version { subject: subject.into(), number, id, guid, schema, unknown, ..Version::default() };
         let highest_id = Some(id.max(self.state.highest_id()));
         Ok(Outcome { highest_id, ..write(self.records_for(&version)?, self.show(&version).await?)? })
     }
@@ -119,9 +120,32 @@ impl<'a> Call<'a> {
         Ok(Proposal { schema, source, contract, config, normalize, id, number, parsed: OnceLock::new() })
     }
 
-    /// Checks the text of a new version.
-    pub(super) async fn validate(&self, proposal: &Proposal) -> Result<(), ParserError> {
-        self.parse(proposal).await?.flaw.clone().map_or(Ok(()), |flaw| Err(ParserError::Invalid(flaw)))
+    /// Checks the text of a new version. It may keep the flaws of earlier versions, because their records exist.
+    pub(super) async fn validate(&self, subject: &str, proposal: &Proposal) -> Result<(), ParserError> {
+        let switch = proposal.config["validateNewSchemas"].as_bool();
+        let mut flaws = self.parse(proposal).await?.flaws.clone();
+        flaws.retain(|flaw| switch.unwrap_or(!flaw.is_common));
+        for version in self.state.versions(subject).iter().rev().take(CANDIDATES_MAX) {
+            if !flaws.is_empty()
+                && let Some(earlier) = self.parse_stored(version, false).await?
+            {
+                flaws.retain(|flaw| !earlier.flaws.contains(flaw));
+            }
+        }
+        let Some(flaw) = flaws.first() else { return Ok(()) };
+        Err(ParserError::Invalid(format!(
+            "{}. To accept such schemas, set `validateNewSchemas` to false with PUT /config/{subject}",
+            flaw.reason
+        )))
+    }
+
+    /// Returns `None` if the parser rejects the schema.
+    async fn parse_stored(&self, version: &Version, normalize: bool) -> Result<Option<Parsed>, ParserError> {
+        let Ok(source) = self.state.resolve(version.context(), &version.schema) else { return Ok(None) };
+        match self.parser.parse(&source, normalize).await {
+            Err(ParserError::Invalid(_)) => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     async fn parse<'p>(&self, proposal: &'p Proposal) -> Result<&'p Parsed, ParserError> {
@@ -173,13 +197,9 @@ impl<'a> Call<'a> {
     async fn identity(&self, version: &Version, normalize: bool) -> Answer<Option<[u8; 16]>> {
         let cache = &version.schema.identities[usize::from(normalize)];
         if cache.get().is_none()
-            && let Ok(source) = self.state.resolve(version.context(), &version.schema)
+            && let Some(parsed) = self.parse_stored(version, normalize).await?
         {
-            match self.parser.parse(&source, normalize).await {
-                Ok(parsed) => _ = cache.set(Md5::digest(parsed.identity).into()),
-                Err(ParserError::Invalid(_)) => {}
-                Err(error) => return Err(error.into()),
-            }
+            _ = cache.set(Md5::digest(parsed.identity).into());
         }
         Ok(cache.get().copied())
     }
@@ -293,7 +313,7 @@ impl<'a> Call<'a> {
         let context = version.context();
         let mut records = Vec::new();
         if context != DEFAULT_CONTEXT && self.state.setting(KeyType::Context, context).is_none() {
-            let value = json!({"tenant": "default", "context": context});
+            let value = merge(&json!({"tenant": "default", "context": context}), &self.ownership().into(), 1);
             records.push(records::record(records::key(KeyType::Context, context), &value));
         }
         if self.state.reservations.get(context) == Some(&version.id) {

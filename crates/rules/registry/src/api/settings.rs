@@ -5,17 +5,18 @@ use serde_json::{Value, json};
 use super::compatibility::LEVELS;
 use super::{Answer, Call, Code, check_name, no_subject, reply, write, wrong_method};
 use crate::contract::{is_well_formed, merge};
-use crate::records::{self, KeyType};
+use crate::records::{self, ALIAS_CHECKED, KeyType};
 use crate::subject::{self, ALL_CONTEXTS, topic_of};
 use crate::{Permission, Record};
 
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
-const CONFIG_FIELDS: [&str; 10] = [
+const CONFIG_FIELDS: [&str; 11] = [
     "compatibility",
     "compatibilityGroup",
     "alias",
     "normalize",
     "validateFields",
+    "validateNewSchemas",
     "validateRules",
     "defaultMetadata",
     "overrideMetadata",
@@ -85,8 +86,13 @@ impl Call<'_> {
             changes.insert("compatibility".into(), level.into());
         }
         self.require_writable(scope)?;
-        let old = self.state.setting(KeyType::Config, scope).and_then(|old| old.value.as_object());
-        let mut config = old.cloned().unwrap_or_default();
+        let old = self.state.setting(KeyType::Config, scope);
+        let mut config = old.and_then(|old| old.value.as_object()).cloned().unwrap_or_default();
+        let alias = changes.get("alias").and_then(Value::as_str);
+        self.check_alias(scope, alias.unwrap_or_default())?;
+        if alias.is_some() || old.is_some_and(|old| old.is_alias_checked) {
+            config.insert(ALIAS_CHECKED.into(), true.into());
+        }
         for (name, value) in &changes {
             config.insert(if name == "compatibility" { "compatibilityLevel" } else { name }.into(), value.clone());
         }
@@ -136,7 +142,7 @@ impl Call<'_> {
             value["subject"] = json!(scope);
         }
         let keys = self.state.setting(keytype, scope).map(|old| old.keys.clone()).unwrap_or_default();
-        Ok(keys.update(records::key(keytype, scope), &value))
+        Ok(keys.update(records::key(keytype, scope), &merge(&value, &self.ownership().into(), 1)))
     }
 }
 

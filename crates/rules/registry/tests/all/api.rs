@@ -214,3 +214,15 @@ fn a_full_registry_keeps_its_ids_and_has_room_after_a_deletion() {
     r.purge("s");
     assert_eq!(r.register("t", "b"), 3);
 }
+
+#[test]
+fn the_switch_and_the_earlier_versions_decide_about_flaws() {
+    let mut r = Registry::default();
+    assert_eq!([r.register("s", "이름"), r.register("s", "a~?")], [1, 42201]);
+    assert_eq!(r.send("PUT /config", json!({"validateNewSchemas": "no"})), 42203);
+    r.send("PUT /config", json!({"validateNewSchemas": false}));
+    assert_eq!([r.register("s", "a~?"), r.register("s", "!")], [2, 42201]);
+    r.send("PUT /config/s", json!({"validateNewSchemas": true}));
+    assert_eq!([r.register("s", "a~? b?"), r.register("s", "a~? c~?"), r.register("s", "나이?")], [3, 42201, 42201]);
+    assert_eq!(r.send("POST /compatibility/subjects/s/versions", json!({"schema": "a~?"}))["is_compatible"], true);
+}

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use registry::{Parsed, Parser, ParserError, Permission, Record, Request, Role, Source, State};
+use registry::{Caller, Flaw, Parsed, Parser, ParserError, Permission, Record, Request, Role, Source, State};
 use serde_json::{Value, json};
 
 /// A schema is a list of fields. A reader needs all its fields, except those that end with `?`.
@@ -29,8 +29,9 @@ impl Parser for Words {
         if normalize {
             fields.sort_unstable();
         }
-        let flaw = source.text.contains('~').then(|| "invalid name".into());
-        Ok(Parsed { flaw, text: fields.join(" "), identity: format!("{fields:?}{:?}", source.references) })
+        let invalid = fields.iter().filter(|field| field.contains('~') || !field.is_ascii());
+        let flaws = invalid.map(|field| Flaw { reason: (*field).into(), is_common: !field.is_ascii() }).collect();
+        Ok(Parsed { flaws, text: fields.join(" "), identity: format!("{fields:?}{:?}", source.references) })
     }
 
     async fn incompatibilities(&self, reader: &Source, writer: &Source, new: Role) -> Result<Vec<String>, ParserError> {
@@ -52,6 +53,8 @@ pub struct Registry {
     pub saved_id: i32,
     /// The caller's permissions, if they are limited.
     pub grants: Option<Vec<Permission<'static>>>,
+    /// A principal with a share of 10,000 bytes.
+    pub owner: Option<&'static str>,
     end: i64,
 }
 
@@ -70,7 +73,9 @@ impl Registry {
         let (method, target) = line.split_once(' ').expect("a line has a method");
         let request = Request::new(method, target, body);
         let allowed = |needed: Permission<'_>| self.grants.as_ref().is_none_or(|grants| grants.contains(&needed));
-        let outcome = finish(registry::answer(&self.state, &request, &allowed, &self.parser));
+        let room_bytes = 10_000_usize.saturating_sub(self.state.memory_bytes_of(self.owner.unwrap_or_default()));
+        let caller = Caller { allowed: &allowed, has_authorizer: self.grants.is_some(), owner: self.owner, room_bytes };
+        let outcome = finish(registry::answer(&self.state, &request, caller, &self.parser));
         assert!(outcome.records.is_empty() || (request.is_write() && outcome.response.status < 300), "{line}");
         self.saved_id = outcome.highest_id.unwrap_or(self.saved_id);
         outcome.records.into_iter().for_each(|record| assert!(self.append(record)));

@@ -32,7 +32,7 @@ impl SchemaChoice {
             _ => std::fs::read_to_string(word)
                 .map_err(|error| format!("{error}. Give a file, the text of a schema, an id, or `latest`"))?,
         };
-        let format = if word.ends_with(".avsc") { Format::Avro } else { format_of(&text) };
+        let format = if word.ends_with(".avsc") { Format::Avro } else { format_of(&formats::without_comments(&text)) };
         Ok(SchemaChoice::Text(Source { format, text, references: Vec::new() }))
     }
 }

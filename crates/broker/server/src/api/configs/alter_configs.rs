@@ -15,6 +15,7 @@ use protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::{Forwardable, forward_change};
+use crate::api::guards::check_highest_id;
 use crate::node::ChangeError;
 use crate::security::access::Access;
 
@@ -57,6 +58,8 @@ impl Forwardable for AlterConfigsRequest {
         // No node parses the values of a denied resource (CVE-2026-112375).
         self.resources.retain(|resource| {
             let checked = access.check(check_of(resource), &resource.resource_name);
+            let settings = resource.configs.iter().map(|it| &it.name);
+            let checked = checked.and_then(|()| check_highest_id(access, &resource.resource_name, settings));
             checked.inspect_err(|error| responses.push(result(resource, (error.code(), None)))).is_ok()
         });
         Some(AlterConfigsResponse { responses, ..Default::default() })

@@ -2,11 +2,13 @@
 
 use authorizer::checks;
 use protocol::ErrorCode;
+use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::Broker;
 use crate::api::Call;
 use crate::api::forwarding::Forwardable;
+use crate::api::guards::check_highest_id;
 use crate::api::throttling::Mutations;
 use crate::coordinators::topic_creation;
 use crate::node::ChangeError;
@@ -26,8 +28,11 @@ impl Forwardable for CreateTopicsRequest {
 
     fn take_denied(&mut self, access: &Access, call: &Call) -> Option<CreateTopicsResponse> {
         let check = checks::create_topics::TOPIC;
-        let mut topics: Vec<_> =
-            self.topics.extract_if(.., |topic| access.check(check, &topic.name).is_err()).collect();
+        let check_topic = |topic: &CreatableTopic| {
+            access.check(check, &topic.name)?;
+            check_highest_id(access, &topic.name, topic.configs.iter().map(|it| &it.name))
+        };
+        let mut topics: Vec<_> = self.topics.extract_if(.., |topic| check_topic(topic).is_err()).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics.dedup_by(|a, b| a.name == b.name);
         Some(Self { topics, ..*self }.refused(call.version, check.error, Some("Authorization failed.".to_owned())))

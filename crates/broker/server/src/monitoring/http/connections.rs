@@ -7,7 +7,7 @@ use host::threads::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-/// The limit for connections. A new connection replaces one without a current request, or waits if there is none.
+/// The limit for the console's listener. A new connection replaces one without a current request, or waits if there is none.
 pub(super) const CONNECTIONS_MAX: usize = 64;
 /// The time that a client has for its next request before a new connection can replace it.
 const GRACE: Duration = Duration::from_millis(100);
@@ -51,9 +51,9 @@ impl Connections {
     }
 
     /// Makes room for a new connection. Returns false if no connection can be closed yet.
-    pub(super) fn make_room(&mut self) -> bool {
+    pub(super) fn make_room(&mut self, connections_max: usize) -> bool {
         self.0.retain(|(_, end)| !end.is_finished());
-        if self.0.len() < CONNECTIONS_MAX {
+        if self.0.len() < connections_max {
             return true;
         }
         let stages: Vec<Stage> = self.0.iter().map(|(stage, _)| *stage.lock()).collect();

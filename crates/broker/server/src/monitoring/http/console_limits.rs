@@ -34,7 +34,7 @@ const UPLOADS_PER_ADDRESS_MAX: usize = REQUESTS_MAX / 2;
 pub const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the responses that clients have not received yet, in MiB. A response below 1 MiB does not count.
-pub(super) const UNSENT_MIB_MAX: usize = 128;
+const UNSENT_MIB_MAX: usize = 128;
 /// The connection takes a piece of a response only after it has sent the previous piece.
 const PIECE_BYTES: usize = 64 << 10;
 
@@ -97,7 +97,7 @@ async fn respond(State(console): State<Arc<Console>>, request: Request) -> Respo
 }
 
 /// Counts a large response until the client has received it, so that slow clients cannot fill the memory.
-pub(super) fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: bool) -> Response {
+fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: bool) -> Response {
     let Some(len) = response.body().size_hint().exact().filter(|len| *len >= 1 << 20) else { return response };
     let permits = Arc::clone(unsent).try_acquire_many_owned(u32::try_from(len >> 20).unwrap_or(u32::MAX));
     // The client must learn of a completed change.
@@ -108,10 +108,12 @@ pub(super) fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: 
     holding(response.map(in_pieces), permits)
 }
 
-fn in_pieces(body: Body) -> Body {
+/// Each piece is a copy, because a slice of the last one would keep the whole body in memory.
+pub(super) fn in_pieces(body: Body) -> Body {
     let pieces = |mut rest: Bytes| {
-        let next = move || (!rest.is_empty()).then(|| Ok::<_, axum::Error>(rest.split_to(rest.len().min(PIECE_BYTES))));
-        futures::stream::iter(std::iter::from_fn(next))
+        let next =
+            move || (!rest.is_empty()).then(|| Bytes::copy_from_slice(&rest.split_to(rest.len().min(PIECE_BYTES))));
+        futures::stream::iter(std::iter::from_fn(next).map(Ok::<_, axum::Error>))
     };
     Body::from_stream(body.into_data_stream().map_ok(pieces).try_flatten())
 }

@@ -1,4 +1,4 @@
-//! Protects names: `/metrics` and `/cache` need a login on a secured node, and a loopback listener checks `Host`.
+//! Protects names: `/metrics` and `/cache` need a login on a secured node, and `Host` is checked against DNS rebinding.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use authorizer::{Operation, ResourceType};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use config::{BrokerConfig, ConfigError, SecurityProtocol};
@@ -31,6 +31,8 @@ pub(super) struct Guard {
     is_secured: bool,
     /// On a listener with SASL, a certificate alone identifies no user.
     accepts_certificates: bool,
+    /// The host names in the settings of this node.
+    own_hosts: Vec<String>,
 }
 
 /// The reason why a request gets no response of its route.
@@ -38,6 +40,7 @@ pub(super) enum Refusal {
     NoLogin,
     Login(LoginError),
     Denied(Principal),
+    ForeignHost,
 }
 
 impl Guard {
@@ -47,7 +50,16 @@ impl Guard {
         inspector: Inspector,
     ) -> Result<Guard, ConfigError> {
         let accepts_certificates = tls_listener(config)?.is_some_and(|it| it.protocol == SecurityProtocol::Ssl);
-        Ok(Guard { status: Arc::clone(status), inspector, is_secured: is_secured(config), accepts_certificates })
+        let listeners = config.monitoring.http_listener.iter().chain(&config.monitoring.registry_listener);
+        let advertised = config.network.advertised.iter().map(|listener| &listener.host);
+        let own_hosts = listeners.map(|(host, _)| host).chain(advertised).cloned().collect();
+        Ok(Guard {
+            status: Arc::clone(status),
+            inspector,
+            is_secured: is_secured(config),
+            accepts_certificates,
+            own_hosts,
+        })
     }
 
     /// A node that cannot check a login hides the names instead of refusing the request, so that Prometheus can still watch it.
@@ -62,7 +74,7 @@ impl Guard {
         match user {
             Some(user) if self.may_describe(&user) => Ok(Names::Shown),
             Some(user) => Err(Refusal::Denied(user.principal)),
-            None if !self.is_secured && self.may_describe(&Viewer::anonymous(address)) => Ok(Names::Shown),
+            None if !self.is_secured && self.may_describe(&self.anonymous(request, address)?) => Ok(Names::Shown),
             None => Ok(Names::Hidden),
         }
     }
@@ -77,6 +89,18 @@ impl Guard {
         let (name, password) = login.ok_or(Refusal::NoLogin)?;
         let credential = self.inspector.log_in(&name, password.into(), address).await.map_err(Refusal::Login)?;
         Ok(Some(credential.viewer(address)))
+    }
+
+    /// Returns the user of a request without a login. Programs may use any host name, but web pages must not (DNS rebinding).
+    pub(super) fn anonymous(&self, request: &Parts, address: SocketAddr) -> Result<Viewer, Refusal> {
+        let host = request.headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+        let is_own = self.own_hosts.iter().any(|own| is_trusted_host(host, own)) || is_trusted_host(host, "");
+        // The browser has compared the name with the certificate.
+        let uses_tls = request.extensions.get::<HttpPeer>().is_some_and(|peer| peer.uses_tls);
+        if is_browser(&request.headers) && !is_own && !uses_tls {
+            return Err(Refusal::ForeignHost);
+        }
+        Ok(Viewer::anonymous(address))
     }
 
     /// With this permission, a Kafka client can list the same names: with DescribeLogDirs, ListGroups and DescribeAcls.
@@ -105,6 +129,12 @@ impl Refusal {
                 (StatusCode::TOO_MANY_REQUESTS, error.to_string())
             }
             Refusal::Login(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
+            Refusal::ForeignHost => (
+                StatusCode::FORBIDDEN,
+                "without a login, a browser must use localhost, an IP address, or a host of advertised.listeners. A proxy must \
+                 send `Host: localhost`"
+                    .to_owned(),
+            ),
             Refusal::Denied(principal) => (
                 StatusCode::FORBIDDEN,
                 format!(
@@ -148,6 +178,13 @@ async fn check_host(State(listener_host): State<Arc<str>>, request: Request, nex
     }
     let reason = "A listener on the loopback interface answers only to localhost and to IP addresses. A proxy must send `Host: localhost`.\n";
     (StatusCode::FORBIDDEN, reason).into_response()
+}
+
+/// A script can replace `User-Agent` in some browsers. The `fetch` of Node.js sends the language `*`.
+fn is_browser(headers: &HeaderMap) -> bool {
+    headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
+        || headers.get(header::ACCEPT_LANGUAGE).is_some_and(|language| language != "*")
+        || ["origin", "referer", "sec-fetch-site"].into_iter().any(|name| headers.contains_key(name))
 }
 
 /// Whether no foreign DNS server can point this `Host` at the broker. The port does not matter, because tunnels change it.

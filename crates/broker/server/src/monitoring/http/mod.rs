@@ -15,6 +15,7 @@ mod connections;
 mod console_limits;
 mod exposure;
 pub(crate) mod registry;
+mod registry_limits;
 mod routes;
 mod serve;
 mod start;

@@ -3,28 +3,31 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use ::registry::{BODY_BYTES_MAX, Response};
+use ::registry::Response;
 use axum::Router;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::IntoResponse;
+use bytes::Bytes;
 use config::keys::broker::{YEOUL_REGISTRY_ANONYMOUS_ENABLE, YEOUL_REGISTRY_LISTENER, YEOUL_REGISTRY_SSL_ENABLE};
 use config::{BrokerConfig, ConfigError};
+use futures::TryStreamExt;
 use host::Host;
 use protocol::messages::CallRegistryRequest;
-use tokio::sync::Semaphore;
 
-use super::console_limits::{UNSENT_MIB_MAX, counted, limited};
+use super::console_limits::{in_pieces, limited};
 use super::exposure::{Guard, Refusal, with_host_check};
-use super::serve::HttpListener;
+use super::registry_limits::{CONNECTIONS_MAX, Lease, Shares};
+use super::serve::{HttpListener, holding};
 use super::start::bind_address;
 use crate::monitoring::inspection::{BASIC_CHALLENGE, HttpPeer, Inspector, LoginMode, NoLogin, Viewer, tls_listener};
 use crate::monitoring::status::BrokerStatus;
 use crate::node::StartError;
 use crate::node::listeners::BindError;
 use crate::security::certificates::Certificates;
+use crate::security::client_state::holder;
 
 /// The client id of the listener's requests, for quotas and the audit trail.
 const CLIENT_ID: &str = "yeoul-registry";
@@ -34,8 +37,7 @@ struct RegistrySite {
     inspector: Inspector,
     guard: Guard,
     allows_anonymous: bool,
-    /// A permit for each MiB of the responses.
-    unsent: Arc<Semaphore>,
+    shares: Shares,
 }
 
 /// Starts the listener of a broker with `yeoul.registry.listener`. A port in use causes only a warning.
@@ -67,15 +69,15 @@ pub(crate) async fn start(
         guard: Guard::new(config, status, inspector.clone())?,
         allows_anonymous: *inspector.login_mode() == LoginMode::Anonymous
             || config.get(YEOUL_REGISTRY_ANONYMOUS_ENABLE),
-        unsent: Arc::new(Semaphore::new(UNSENT_MIB_MAX)),
+        shares: Shares::default(),
         inspector,
     });
     let routes = Router::new().fallback(respond).with_state(Arc::clone(&site));
     if site.inspector.is_loopback() {
-        return Ok(Some(HttpListener::start(listener, address, with_host_check(routes, name), tls)));
+        return Ok(Some(HttpListener::start(listener, address, with_host_check(routes, name), tls, CONNECTIONS_MAX)));
     }
     site.exposure(tls.is_some()).inspect(|warning| tracing::warn!("{warning}"));
-    Ok(Some(HttpListener::start(listener, address, routes, tls)))
+    Ok(Some(HttpListener::start(listener, address, routes, tls, CONNECTIONS_MAX)))
 }
 
 /// Returns settings with which the console's rules for logins and certificates apply to the registry.
@@ -94,41 +96,76 @@ fn no_certificate() -> ConfigError {
 
 async fn respond(State(site): State<Arc<RegistrySite>>, request: Request) -> axum::response::Response {
     let (head, body) = request.into_parts();
-    let (Ok(response) | Err(response)) = site.answer(&head, body).await;
+    let (viewer, mut lease) = match site.admit(&head).await {
+        Ok(admitted) => admitted,
+        Err(refusal) => return to_http(&head, refusal),
+    };
+    let (Ok(response) | Err(response)) = site.answer(&head, body, &viewer, &mut lease).await;
+    // The client must learn of a completed change, unless it can repeat the request.
+    if !lease.grow_to(response.body.len()) && head.method != Method::DELETE {
+        return to_http(&head, share_is_full());
+    }
+    holding(to_http(&head, response).map(in_pieces), lease)
+}
+
+fn to_http(head: &Parts, response: Response) -> axum::response::Response {
     let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(header::WWW_AUTHENTICATE, BASIC_CHALLENGE)]);
     let media_type = accepted_type(&head.headers).unwrap_or(Response::CONTENT_TYPE);
     let headers = [(header::CONTENT_TYPE, media_type), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    counted((status, challenge, headers, response.body).into_response(), &site.unsent, head.method.is_safe())
+    let length = [(header::CONTENT_LENGTH, response.body.len())];
+    (status, challenge, headers, length, response.body).into_response()
+}
+
+fn share_is_full() -> Response {
+    Response::error(429, "This user has too many or too large requests in progress. Try again in a second")
+}
+
+async fn receive(body: Body, lease: &mut Lease) -> Result<Bytes, Response> {
+    let (mut chunks, mut bytes) = (limited(body).into_data_stream(), Vec::new());
+    let refusal = |_| Response::error(413, "The body of the request exceeds 4 MiB, or takes more than 10 s");
+    while let Some(chunk) = chunks.try_next().await.map_err(refusal)? {
+        if !lease.grow_to(bytes.len() + chunk.len()) {
+            return Err(share_is_full());
+        }
+        bytes.extend_from_slice(&chunk);
+    }
+    Ok(bytes.into())
 }
 
 impl RegistrySite {
-    async fn answer(&self, head: &Parts, body: Body) -> Result<Response, Response> {
+    async fn admit(&self, head: &Parts) -> Result<(Viewer, Lease), Response> {
         check_origin(head)?;
         let viewer = self.viewer(head).await?;
-        let body = to_bytes(limited(body), BODY_BYTES_MAX).await;
-        let body =
-            body.map_err(|_| Response::error(413, "The body of the request exceeds 4 MiB, or takes more than 10 s"))?;
+        let lease = self.shares.admit(holder(&viewer.principal, viewer.address.ip(), CLIENT_ID));
+        Ok((viewer, lease.ok_or_else(share_is_full)?))
+    }
+
+    async fn answer(&self, head: &Parts, body: Body, viewer: &Viewer, lease: &mut Lease) -> Result<Response, Response> {
+        let body = receive(body, lease).await?;
         check_media_types(&head.headers, !body.is_empty())?;
         let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() }.to_owned();
         let (path, query) = (head.uri.path().to_owned(), head.uri.query().unwrap_or_default().to_owned());
-        Ok(self.inspector.call_registry(&viewer, CLIENT_ID, CallRegistryRequest { method, path, query, body }).await)
+        Ok(self.inspector.call_registry(viewer, CLIENT_ID, CallRegistryRequest { method, path, query, body }).await)
     }
 
     async fn viewer(&self, head: &Parts) -> Result<Viewer, Response> {
         let address = head.extensions.get::<HttpPeer>().expect("the listener adds the peer to each request").address;
+        let explain = |refusal: Refusal| {
+            let (status, reason) = refusal.explained();
+            Response::error(status.as_u16().into(), reason)
+        };
         match self.guard.user(head, address).await {
             Ok(Some(user)) => Ok(user),
-            Ok(None) | Err(Refusal::NoLogin) if self.allows_anonymous => Ok(Viewer::anonymous(address)),
+            Ok(None) | Err(Refusal::NoLogin) if self.allows_anonymous => {
+                self.guard.anonymous(head, address).map_err(explain)
+            }
             Ok(None) => Err(Response::error(401, NO_USERS)),
             Err(Refusal::NoLogin) => Err(Response::error(
                 401,
                 "Send the name and password of a Kafka user with HTTP Basic: `curl -u`, or basic.auth.user.info in a serializer",
             )),
-            Err(refusal) => {
-                let (status, reason) = refusal.explained();
-                Err(Response::error(status.as_u16().into(), reason))
-            }
+            Err(refusal) => Err(explain(refusal)),
         }
     }
 

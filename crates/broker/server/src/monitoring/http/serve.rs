@@ -65,9 +65,10 @@ impl HttpListener {
         address: SocketAddr,
         router: Router,
         tls: Option<Arc<ListenerTls>>,
+        connections_max: usize,
     ) -> HttpListener {
         let site = Site { routes: TowerToHyperService::new(router), tls, is_crowded: AtomicBool::new(false) };
-        HttpListener { address, task: tokio::spawn(accept_all(listener, Arc::new(site))) }
+        HttpListener { address, task: tokio::spawn(accept_all(listener, Arc::new(site), connections_max)) }
     }
 
     /// Returns the bound address.
@@ -82,7 +83,7 @@ impl Drop for HttpListener {
     }
 }
 
-async fn accept_all(listener: TcpListener, site: Arc<Site>) {
+async fn accept_all(listener: TcpListener, site: Arc<Site>, connections_max: usize) {
     let mut served = JoinSet::new();
     let mut connections = Connections::default();
     loop {
@@ -92,7 +93,7 @@ async fn accept_all(listener: TcpListener, site: Arc<Site>) {
         };
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         while served.try_join_next().is_some() {}
-        while !connections.make_room() {
+        while !connections.make_room(connections_max) {
             site.is_crowded.store(true, Ordering::Relaxed);
             let _ = timeout(ROOM_PAUSE, served.join_next()).await;
         }

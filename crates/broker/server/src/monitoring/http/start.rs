@@ -10,6 +10,7 @@ use config::{BrokerConfig, HostPort, is_loopback};
 use host::Host;
 use tokio::net::TcpListener;
 
+use super::connections::CONNECTIONS_MAX;
 use super::console_limits::with_console;
 use super::exposure::{Guard, with_host_check};
 use super::routes::router;
@@ -49,7 +50,7 @@ pub(crate) async fn start(
     if inspector.is_loopback() {
         routes = with_host_check(routes, name);
     }
-    Ok(Some(HttpListener::start(listener, address, routes, tls)))
+    Ok(Some(HttpListener::start(listener, address, routes, tls, CONNECTIONS_MAX)))
 }
 
 /// Returns the host and the port in `yeoul.http.listener`. `None` if the setting is empty or missing.

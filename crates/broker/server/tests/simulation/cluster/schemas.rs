@@ -18,7 +18,7 @@ impl Parser for LenientParser {
     async fn parse(&self, source: &Source, _: bool) -> Result<Parsed, ParserError> {
         // Other requests can overtake a request that waits for a child process.
         tokio::task::yield_now().await;
-        Ok(Parsed { text: source.text.clone(), identity: source.text.clone(), flaw: None })
+        Ok(Parsed { text: source.text.clone(), identity: source.text.clone(), flaws: Vec::new() })
     }
 
     async fn incompatibilities(&self, _: &Source, _: &Source, _: Role) -> Result<Vec<String>, ParserError> {
