@@ -26,9 +26,9 @@ def yeoul(*words, codes=(0,), environment=None):
     return done.stdout
 
 
-def erase(broker, topic, *selection):
+def erase(broker, topic, *selection, code=0):
     """Returns the id of the new erasure, which follows the earlier ones."""
-    printed = yeoul("erase", "--bootstrap-server", broker.bootstrap, "--topic", topic, *selection, "--execute", "--output", "json")
+    printed = yeoul("erase", "--bootstrap-server", broker.bootstrap, "--topic", topic, *selection, "--execute", "--output", "json", codes=(code,))
     return json.loads(printed)["erasures"][-1]["id"]
 
 
@@ -133,7 +133,7 @@ class Erasures:
         kept, file = self.fill(topic, key), self.broker.home / "offsets.json"
         file.write_text(json.dumps({"version": 1, "partitions": [{"topic": topic, "partition": 0, "offset": 11}]}))
         self.admin("delete-records", "--offset-json-file", file)
-        self.verify(topic, erase(self.broker, topic, "--key", key), kept)
+        self.verify(topic, erase(self.broker, topic, "--key", key, code=3), kept)
 
     def lake_was_down(self):
         kept = {topic: self.fill(topic) for topic in ("t-disabled-before", "t-disabled", "t-deleted", "t-again")}

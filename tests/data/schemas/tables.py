@@ -71,7 +71,7 @@ class Tables:
             send(self.producer, "people", self.encode("people-value", SMALL, {"n": 0}), key=key)
         same(self.select("_key, _key_bytes", "people"), [('{"n":100}', keys[0]), ('{"n":200}', keys[1])])
         self.delete_records("people", 2)
-        wait_for_table(self.broker, self.lake, erase(self.broker, "people", "--key-hex", keys[0].hex()))
+        wait_for_table(self.broker, self.lake, erase(self.broker, "people", "--key-hex", keys[0].hex(), code=3))
         same(self.select("_key", "people"), [('{"n":200}',)])
 
     def delete_records(self, topic, end):
@@ -88,14 +88,29 @@ class Tables:
         same(self.select("_offset", "users.errors"), [(1,), (5,)])
         self.delete_records("users", 2)
         command, by_text = ("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "users"), ("--key", '{"n":7}')
-        for flags, count, warning in [(by_text, 2, "erase that text too"), (("--key-hex", keys[1].hex()), 1, "under other ids stay"),
+        for flags, count, warning in [(by_text, 2, "no schema decodes them"), (("--key-hex", keys[1].hex()), 1, "under other ids stay"),
                                       ((*by_text, "--schema-registry", "none"), 0, "no schema decodes them")]:
-            preview = yeoul(*command, *flags)
+            preview = yeoul(*command, *flags, codes=(0 if count else 1,))
             check(f"Selected {count} record" in preview and warning in preview, preview)
         yeoul(*command, *by_text, "--schema-registry", self.broker.registry.url + "/wrong", codes=(1,))
         wait_for_table(self.broker, self.lake, erase(self.broker, "users", *by_text))
         same([self.select("_offset", table) for table in ("users", "users.errors")], [[(4,)], [(5,)]])
-        check("Selected 0 records" in yeoul(*command, *by_text), "the topic still has the key")
+        check("Selected 0 records" in yeoul(*command, *by_text, codes=(3,)), "the topic still has the key")
+        self.erasure_with_defaults()
+
+    def erasure_with_defaults(self):
+        """The text of either version of a key's schema selects both versions, also in rows whose records are gone."""
+        create_topic(self.broker, "members")
+        grown = {**SMALL, "fields": [*SMALL["fields"], {"name": "at", "type": "string", "default": "eu"}]}
+        for schema, key in [(SMALL, {"n": 7}), (SMALL, {"n": 7}), (grown, {"n": 7, "at": "eu"}), (grown, {"n": 7, "at": "us"})]:
+            send(self.producer, "members", {"v": 0}, key=self.encode("members-key", schema, key))
+        same(len(self.select("_offset", "members")), 4)
+        self.delete_records("members", 1)
+        preview = yeoul("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "members", "--key", '{"n":7}')
+        check("Selected 2 records" in preview and "fields stays, first at offset 3" in preview, preview)
+        self.delete_records("members", 2)
+        wait_for_table(self.broker, self.lake, erase(self.broker, "members", "--key", '{"at": "eu", "n": 7}'))
+        same(self.select("_offset", "members"), [(3,)])
 
     def other_lake(self, folder, registry):
         return Lake(self.broker, "--topics", "paused", "--schema-registry", registry, location=str(self.broker.home / folder))

@@ -117,7 +117,7 @@ GIVEN = [
     (r"^yeoul lag .*invoices", GROUP, "the group"),
     (r"^yeoul consumer-groups .*--skip --group airports", GROUP.replace("invoices", "airports").replace("measured", "flights"), "offsets"),
     (r"^yeoul sql 'select carrier", JSON_TOPICS, "topics with JSON"),
-    (r"^yeoul erase .*--offset 42|where customer = 7", CUSTOMERS, "records to erase"),
+    (r"^yeoul erase .*(--offset 42|--key customer-7)|where customer = 7", CUSTOMERS, "records to erase"),
     (r"^yeoul lake drop --topic flights$", TABLES, "a table in both locations"),
     (r"^yeoul plan --bootstrap-server", WRITING, "traffic"),
     (r"^yeoul completion", SHELLS, "the directories of the shells"),

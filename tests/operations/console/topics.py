@@ -179,9 +179,9 @@ def searching(topics):
     same(topics.values("orders", q="der 12"), [f"order {number}." for number in (*range(129, 119, -1), 12)])
     same(len(topics.values("orders", q="order")), 130)
     by_key = browser.api("/topics/orders/messages?key=c-1")
-    same((by_key["partition"], len(by_key["messages"])), (partition_for(b"c-1", 4), 4))
+    same((by_key["partition"], len(by_key["messages"])), (None, 4))
     topics.produce("orders", [{"key": "stray", "value": "elsewhere", "partition": (partition_for(b"stray", 4) + 1) % 4}])
-    browser.get(link(browser.get("/topics/orders?key=stray").says("0 found"), "Search all partitions")).says("elsewhere", "1 found")
+    browser.get("/topics/orders?key=stray").says("elsewhere", "1 found")
     same(browser.get("/topics/orders?q=r+77").page.one("mark").text, "r 77")
     browser.get("/topics/orders?q=c-99999").says("No message of orders contains “c-99999”. Searched all 131 messages.")
 

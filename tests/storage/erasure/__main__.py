@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.harness.broker import default_kind
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, Cluster
 from tests.harness.suite import Suite
-from tests.storage.erasure import apache_kafka, command, disks, readers, replicas
+from tests.storage.erasure import apache_kafka, command, customers, disks, readers, replicas
 
 CLUSTERS_AT_ONCE = 3
 SINGLE, SEPARATE = [COMBINED], [BROKER, BROKER, BROKER, CONTROLLER]
@@ -27,6 +27,7 @@ LAYOUTS = {
     "readers": Layout(readers.SCENARIOS, SINGLE),
     "disks": Layout(disks.SCENARIOS, SINGLE, disks.add_directory),
     "command": Layout(command.SCENARIOS, SINGLE, command.secure),
+    "customers": Layout(customers.SCENARIOS, SINGLE, command.secure),
     "witness": Layout([replicas.witness], WITH_WITNESS),
 }
 LONG_LAYOUTS = {

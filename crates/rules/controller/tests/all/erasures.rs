@@ -73,8 +73,8 @@ fn a_receipt_names_the_copies_of_copies_unless_they_are_deleted_or_covered() {
     }
     cluster.apply(&[RemoveTopicRecord { topic_id: Uuid([10; 16]) }.into()]);
     erase(cluster, &EraseRecordsRequest { covered_topics: vec!["covered".into()], ..request() });
-    assert_eq!(cluster.image.erasures.get(ID).unwrap().request.dead_letter_topics, ["second"]);
-    assert!(copy_topics(&cluster.image, "second").is_empty());
+    assert_eq!(cluster.image().erasures.get(ID).unwrap().request.dead_letter_topics, ["second"]);
+    assert!(copy_topics(cluster.image(), "second").is_empty());
 }
 
 fn confirmation(node_id: i32, obstacle: &str) -> ConfirmErasureRequest {

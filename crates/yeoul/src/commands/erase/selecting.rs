@@ -129,6 +129,7 @@ pub async fn select(client: &mut Client, args: &EraseArgs, offsets: Offsets) -> 
         if let Some(mut key) = Key::of(args, &client.registry, &topic) {
             sources.iter().filter(|(copies, _)| copies.contains(&topic)).for_each(|(_, source)| key.follow(source));
             let Some(()) = found.tolerate(args, &topic, reader.read_key(&mut key).await)? else { continue };
+            args.key.iter().for_each(|given| text::name_binary_keys(&mut reader.selection, given));
             found.notices.extend(key.warnings());
             found.unsearched.extend(key.failure().map(|reason| Unsearched { topic: Some(topic), reason }));
             if !reader.selection.copy_topics.is_empty() {

@@ -35,6 +35,13 @@ pub fn as_string<S: Serializer>(id: &Uuid, serializer: S) -> Result<S::Ok, S::Er
     serializer.collect_str(id)
 }
 
+/// Makes the preview show the text that has selected a binary key.
+pub fn name_binary_keys(selection: &mut Selection, given: &str) {
+    let keys = selection.records.iter_mut().filter_map(|it| it.excerpt.as_mut()?.key.as_mut());
+    let is_binary = |it: char| it.is_control() || it == char::REPLACEMENT_CHARACTER;
+    keys.filter(|key| key.contains(is_binary)).for_each(|key| given.clone_into(key));
+}
+
 /// Returns the number of selected records, and the first of them.
 pub fn selected(selections: &[Selection], with_contents: bool) -> (usize, Vec<Row<'_>>) {
     let all = || selections.iter().flat_map(|it| it.named().map(move |record| row(&it.topic, record, with_contents)));
@@ -220,8 +227,18 @@ pub fn list(receipts: &[Receipt]) -> String {
 #[cfg(test)]
 mod tests {
     use client::erasure::Excerpt;
+    use protocol::messages::{DescribedErasure, ErasurePlace};
 
     use super::*;
+
+    #[test]
+    fn only_an_overdue_erasure_gets_the_advice_to_drop_its_table() {
+        let obstacle = "The lake has not confirmed yet. If it is gone, run `yeoul lake drop --execute`.".to_owned();
+        let places = vec![ErasurePlace { node_id: ErasurePlace::TABLE, obstacle, ..Default::default() }];
+        let receipt = Receipt::new(&DescribedErasure { places, ..Default::default() }, "");
+        assert!(progress(&receipt, false).ends_with("table: The lake has not confirmed yet."));
+        assert!(progress(&receipt, true).contains("lake drop"));
+    }
 
     #[test]
     fn only_a_preview_shows_contents_and_it_escapes_them() {
