@@ -107,14 +107,12 @@ pub(crate) fn create(shared: &Shared, new: &NewSnapshot) -> Option<WrittenSnapsh
 /// Writes a snapshot and flushes it. Until this function returns, the snapshot is invalid.
 fn write(shared: &Shared, new: &NewSnapshot) -> Result<(), QuorumError> {
     let now_ms = shared.host.clock.now_ms();
-    let mut writer = SnapshotWriter::new(new.id.epoch, new.last_timestamp_ms, now_ms, new.voters.clone())?;
+    let writer = SnapshotWriter::new(new.id.epoch, new.last_timestamp_ms, now_ms, new.voters.clone())?;
     let image = &new.image.image;
     let version = image.features.metadata_version();
-    for record in image.records() {
-        writer.push(&metadata_record::encode(&record, version.record_version(&record))?);
-    }
+    let values = image.records().map(|record| metadata_record::encode(&record, version.record_version(&record)));
     let path = path_of(shared, new.id);
-    snapshot::store(&*shared.host.disk, &path, &writer.finish())?;
+    writer.store(&*shared.host.disk, &path, values)?;
     tracing::debug!(path = %path.display(), "wrote a metadata snapshot");
     Ok(())
 }

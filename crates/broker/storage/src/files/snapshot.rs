@@ -4,6 +4,7 @@
 //! Batches of records and a control batch with the footer follow. Offsets start at 0 in each file. All batches have the epoch of the
 //! snapshot.
 
+use std::io;
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
@@ -68,6 +69,31 @@ impl SnapshotWriter {
         let batch = control_batch(next_offset, self.epoch, self.now_ms, &[footer]);
         self.out.extend_from_slice(&batch.expect("a footer contains only a number"));
         self.out.freeze()
+    }
+
+    /// Adds the values of all records, and [stores](store) the snapshot. Keeps only one batch in memory.
+    ///
+    /// # Errors
+    /// Those of [`store`]. The error of a value becomes `Io`.
+    pub fn store(
+        self,
+        disk: &dyn Disk,
+        path: &Path,
+        mut values: impl Iterator<Item = Result<Bytes, EncodeError>>,
+    ) -> Result<(), FileError> {
+        let mut unfinished = Some(self);
+        let next_part = || {
+            let writer = unfinished.as_mut()?;
+            while writer.out.len() < BATCH_BYTES {
+                match values.next() {
+                    Some(Ok(value)) => writer.push(&value),
+                    Some(Err(error)) => return Some(Err(io::Error::other(error))),
+                    None => return Some(Ok(unfinished.take()?.finish())),
+                }
+            }
+            Some(Ok(std::mem::take(&mut writer.out).freeze()))
+        };
+        store_parts(disk, path, std::iter::from_fn(next_part))
     }
 
     /// Completes the batch of records, and returns the offset after it.
@@ -179,7 +205,15 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Snapshot>, FileError>
 /// # Errors
 /// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, content: &Bytes) -> Result<(), FileError> {
-    let stored = whole::store_by_way_of(disk, path, ".part", content);
+    store_parts(disk, path, [Ok(content.clone())])
+}
+
+fn store_parts(
+    disk: &dyn Disk,
+    path: &Path,
+    parts: impl IntoIterator<Item = io::Result<Bytes>>,
+) -> Result<(), FileError> {
+    let stored = whole::store_by_way_of(disk, path, ".part", parts);
     // The next snapshot has another name, so the remains of each attempt would keep a full disk full.
     stored.inspect_err(|_| _ = disk.remove_file(&path.with_added_extension("part")))
 }

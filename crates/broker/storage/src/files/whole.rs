@@ -25,12 +25,17 @@ pub fn load_whole(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileE
 /// # Errors
 /// `Io` if a step fails. The file keeps its old contents, unless only the flush of the directory failed. The temporary file can remain.
 pub fn store_whole(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> Result<(), FileError> {
-    store_by_way_of(disk, path, names::TEMPORARY, bytes)
+    store_by_way_of(disk, path, names::TEMPORARY, [Ok(bytes)])
 }
 
-/// Does the same with another suffix for the temporary file.
-pub(super) fn store_by_way_of(disk: &dyn Disk, path: &Path, suffix: &str, bytes: &[u8]) -> Result<(), FileError> {
-    write(disk, path, suffix, bytes).map_err(|source| FileError::Io { path: path.to_owned(), source })
+/// Does the same with another suffix for the temporary file, and with the contents in parts.
+pub(super) fn store_by_way_of(
+    disk: &dyn Disk,
+    path: &Path,
+    suffix: &str,
+    parts: impl IntoIterator<Item = io::Result<impl AsRef<[u8]>>>,
+) -> Result<(), FileError> {
+    write(disk, path, suffix, parts).map_err(|source| FileError::Io { path: path.to_owned(), source })
 }
 
 /// Creates or removes an empty file, and flushes its directory.
@@ -72,13 +77,23 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn write(disk: &dyn Disk, path: &Path, suffix: &str, bytes: &[u8]) -> io::Result<()> {
+fn write(
+    disk: &dyn Disk,
+    path: &Path,
+    suffix: &str,
+    parts: impl IntoIterator<Item = io::Result<impl AsRef<[u8]>>>,
+) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(suffix);
     let temporary = PathBuf::from(temporary);
     let file = disk.open(&temporary, OpenMode::ReadWrite)?;
     file.set_len(0)?;
-    file.write_all_at(bytes, 0)?;
+    let mut position = 0;
+    for part in parts {
+        let part = part?;
+        file.write_all_at(part.as_ref(), position)?;
+        position += part.as_ref().len() as u64;
+    }
     file.sync_data()?;
     disk.rename(&temporary, path)?;
     sync_parent(disk, path)
