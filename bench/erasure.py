@@ -1,7 +1,7 @@
-"""The cost of erasures: python -m bench.erasure [one] [thousand] [wipe] [cpu]
+"""The cost of erasures: python -m bench.erasure [one] [thousand] [wipe] [memory] [cpu]
 
 `cpu` compares the program YEOUL with OLD_YEOUL, without any erasure. Both brokers run at once and take turns, PAIRS (21) times.
-SCALE multiplies the sizes, and BENCH_DIR selects the disk. Exits with 1 if a target is missed.
+`memory` gives each erasure RECORDS (1) records. SCALE multiplies the sizes, and BENCH_DIR selects the disk. Exits with 1 if a target is missed.
 """
 
 import contextlib
@@ -11,6 +11,7 @@ import random
 import shutil
 import statistics
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 from bench import measure
@@ -19,17 +20,22 @@ from bench.disk import disk_of, require_space
 from bench.parts import by_name, run_parts
 from bench.replication import LOAD
 from bench.witness import running
+from tests.data.lake.lakes import Lake
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX
-from tests.harness.erasures import erase_offsets, segment_files
+from tests.harness.erasures import erase_json, erase_offsets, segment_files
 from tests.harness.replica_logs import directory_of, records_in
 from tests.replication.cluster.topics import Topic, expect
+from tests.storage.erasure.leaks import Leak
+from tests.storage.erasure.limits import ask
 
 PAIRS = int(os.environ.get("PAIRS", "21"))
 SMALL_SEGMENT_BYTES = max(1 << 20, int(SCALE * 100e6))
 AFFECTED_SEGMENTS = (2, 9, 17)
 WIPE_INTERVAL_SECONDS = 30
+ERASURES_MAX, CONNECTIONS = 10_000, 100
+RECORDS = int(os.environ.get("RECORDS", "1"))
 
 
 @contextlib.contextmanager
@@ -144,6 +150,35 @@ def cpu_round(cluster, name):
     return {"produce": produce / gigabytes, "fetch": fetch / gigabytes, "produce and fetch": (produce + fetch) / gigabytes}
 
 
+def add_largest_erasures(node, topic, count):
+    """They match no record, and wait for a table with the longest obstacle."""
+    names, ids = ["n" * 4072], [str(uuid.uuid4()) for _ in range(count)]
+    request = {"topic_id": topic.id(), "topic_name": topic.name, "reason": "r" * 1000, "passed_groups": names, "dead_letter_topics": names}
+    with contextlib.closing(node.connect()) as connection:
+        connection.socket.settimeout(SECONDS_MAX)
+        for erasure_id in ids:
+            entries = [{"timestamp": random.getrandbits(40)} for _ in range(RECORDS)]
+            expect(ask(connection, "EraseRecords", erasure_id=erasure_id, entries=entries, **request))
+        expect(ask(connection, "ConfirmErasure", erasure_ids=ids, node_id=-1, obstacle="o" * 1000, strays=names, location="/" * 500))
+
+
+def memory():
+    """The peak includes the requests, a list, and the start of a lake."""
+    with running([COMBINED]) as cluster:
+        node, topic = cluster[1], Leak(cluster, "e" * 200).add(".")
+        with ThreadPoolExecutor(CONNECTIONS) as pool:
+            list(pool.map(lambda _: add_largest_erasures(node, topic, ERASURES_MAX // CONNECTIONS), range(CONNECTIONS)))
+        for table in ("before", "after"):
+            cluster.start()
+            Leak(cluster, table, configs={"yeoul.table.enable": "true"}).add(".")
+            with Lake(node) as lake:
+                check(len(erase_json(node, "--list")["erasures"]) == ERASURES_MAX, "the list lacks erasures")
+                wait_until(lambda table=table: table in str(lake.get("namespaces/topics/tables")), 5 * SECONDS_MAX, "the lake has the table")
+            peak = measure.peak_resident_bytes(node.pid) / 1e6
+            yield report(f"peak memory with {ERASURES_MAX:,} erasures, {table} a restart", f"{peak:.0f} MB", "< 200 MB", peak < 200)
+            node.stop()
+
+
 def cpu():
     """No topic is deleted, because a deletion clears the journal. The first pair is a warm-up."""
     with running([COMBINED]) as old, running([COMBINED]) as new:
@@ -162,4 +197,4 @@ def cpu():
 
 
 if __name__ == "__main__":
-    run_parts(__doc__, by_name(one, thousand, wipe, cpu), needs_old_program="cpu")
+    run_parts(__doc__, by_name(one, thousand, wipe, memory, cpu), needs_old_program="cpu")

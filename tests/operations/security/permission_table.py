@@ -80,6 +80,7 @@ def erasure_probes(admin, topic_id):
         Probe("ConfirmErasure", "COPY_SOURCE COPY_TARGET", (0,), {"node_id": -1, "copy_source": TOPIC, "copy_target": TOPIC}),
         Probe("ConfirmErasure", "TABLE", (0,), table),
         Probe("ConfirmErasure", "NEW_TABLE", (0,), {"node_id": -1, "new_table": TOPIC}),
+        Probe("ConfirmErasure", "DROP", (0,), {"node_id": -1, "dropped_topic": TOPIC, "previews_drop": True}),
         Probe("DescribeErasures", "TOPIC", (0,), {}, shows(bool)),
         Probe("DescribeErasures", "TOPIC KEY_HASHES", (0,), details, shows(lambda it: key_hash in it["request"]["entries"][0].values())),
         Probe("DescribeErasures", "TOPIC GROUP", (0,), {}, shows(lambda it: it["request"]["passed_groups"])),

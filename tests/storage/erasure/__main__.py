@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.harness.broker import default_kind
 from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS, Cluster
 from tests.harness.suite import Suite
-from tests.storage.erasure import apache_kafka, command, customers, disks, readers, replicas
+from tests.storage.erasure import apache_kafka, command, customers, disks, limits, readers, replicas
 
 CLUSTERS_AT_ONCE = 3
 SINGLE, SEPARATE = [COMBINED], [BROKER, BROKER, BROKER, CONTROLLER]
@@ -23,10 +23,10 @@ PROPERTIES = {
 
 Layout = namedtuple("Layout", "scenarios roles configure", defaults=[lambda node: None])
 LAYOUTS = {
-    "replicas": Layout(replicas.SCENARIOS, SEPARATE),
+    "replicas": Layout([limits.future_offset, *replicas.SCENARIOS], SEPARATE),
     "readers": Layout(readers.SCENARIOS, SINGLE),
     "disks": Layout(disks.SCENARIOS, SINGLE, disks.add_directory),
-    "command": Layout(command.SCENARIOS, SINGLE, command.secure),
+    "command": Layout(command.SCENARIOS + limits.SCENARIOS, SINGLE, command.secure),
     "customers": Layout(customers.SCENARIOS, SINGLE, command.secure),
     "witness": Layout([replicas.witness], WITH_WITNESS),
 }

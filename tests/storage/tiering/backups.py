@@ -56,8 +56,12 @@ def erasure(cluster):
     wait_until_erased(topic, erasure_id, in_object, in_piece)
     same(before - set(topic.objects()), {affected})
     topic.check_records()
+    # The store completes a write that had timed out: while the cluster runs, and after its loss.
+    late = cluster.store.path.with_name("late")
+    late.write_bytes(unfiltered)
+    late.rename(cluster.store.path / piece)
+    cluster.until(lambda: not contains(cluster.store.read(piece), in_piece), "the leader has rewritten the late piece")
     cluster.kill()
-    # The store completes a write that had timed out.
     (cluster.store.path / piece).write_bytes(unfiltered)
     with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as topic.cluster:
         restore(topic.cluster)

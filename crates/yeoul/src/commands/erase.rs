@@ -101,7 +101,7 @@ pub struct EraseArgs {
     /// Drop the erasures of --topic with their receipts, to make room for others. The records stay erased. Without --execute, it only
     /// counts them. Needs Alter on the cluster
     #[arg(long, group = "action", requires = "topic")]
-    #[arg(conflicts_with_all = ["partition", "reused_offsets", "reason", "wait", "skip_table", "forget_location"])]
+    #[arg(conflicts_with_all = ["all_topics", "partition", "reused_offsets", "reason", "wait", "skip_table", "forget_location"])]
     drop_receipts: bool,
     /// With --drop-receipts: later erasures no longer wait for the topic's registered tables. Drop these tables first
     #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "offsets", "list", "status"])]
