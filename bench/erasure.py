@@ -174,7 +174,7 @@ def memory():
             with Lake(node) as lake:
                 check(len(erase_json(node, "--list")["erasures"]) == ERASURES_MAX, "the list lacks erasures")
                 wait_until(lambda table=table: table in str(lake.get("namespaces/topics/tables")), 5 * SECONDS_MAX, "the lake has the table")
-            peak = measure.peak_resident_bytes(node.pid) / 1e6
+            peak = measure.peak_resident_bytes(node.pid()) / 1e6
             yield report(f"peak memory with {ERASURES_MAX:,} erasures, {table} a restart", f"{peak:.0f} MB", "< 200 MB", peak < 200)
             node.stop()
 

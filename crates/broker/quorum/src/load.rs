@@ -70,6 +70,10 @@ pub(crate) fn load(
         voters: voters.into_iter().map(|voters| (snapshot - 1, voters)).collect(),
     };
     let in_snapshot = Applied::of_snapshot(found.id, &found.content).map_err(|reason| reason.at(dir, snapshot))?;
+    if snapshot > 0 {
+        // The check of the older snapshots needs this memory.
+        found.content.values = Vec::new();
+    }
     // The voters are known only at the end of the log. Applying the records on the way saves the only voter a second pass.
     let mut whole = in_snapshot.clone();
     let size = whole.read(log, end, |batch| note_batch(&mut shape, batch))?;
