@@ -83,9 +83,10 @@ impl Declaration {
     }
 
     fn parse(entry: &str) -> Option<Declaration> {
-        let (path, name) = entry.rsplit_once(':').map(|(path, name)| (path.trim(), name.trim()))?;
-        let (name, unit_ns) = match split_argument(name) {
-            None | Some(("decimal", _)) => (name, None),
+        let (path, name) =
+            entry.rsplit_once(':').map(|(path, name)| (path.trim(), name.trim().to_ascii_lowercase()))?;
+        let (name, unit_ns) = match split_argument(&name) {
+            None | Some(("decimal", _)) => (name.as_str(), None),
             Some((name, unit)) => (name, Some(UNITS.iter().find(|(known, _)| *known == unit)?.1)),
         };
         let kind = Primitive::parse(name).filter(|kind| !matches!(kind, Primitive::Int | Primitive::Binary))?;
@@ -109,6 +110,13 @@ fn explain(entry: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_type_ignores_case_but_a_name_keeps_it() {
+        let parsed = Declaration::parse_list("Price:DECIMAL(18,2),at:TimestampTZ(MS)").unwrap();
+        assert_eq!(parsed, Declaration::parse_list("Price:decimal(18,2),at:timestamptz(ms)").unwrap());
+        assert_eq!(parsed[0].path, "Price");
+    }
 
     #[test]
     fn a_comma_in_a_type_does_not_end_its_entry() {

@@ -17,6 +17,8 @@ use crate::scalar::Scalar;
 
 /// A list or map is mixed if one value can fill more cells. A list of empty objects needs far more memory in columns than as text.
 const CELLS_MAX: usize = 4 << 20;
+/// The same for elements with a schema. A batch of OpenTelemetry has 100 leaves, and can have 100,000 attributes.
+const DECLARED_CELLS_MAX: usize = 16 << 20;
 
 /// The type of a column or of a part of it. Each part can be null. It displays like `list<struct<price: long>>`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -118,6 +120,9 @@ pub struct Layout {
     /// As in the [`Profile`], for the result of [`Layout::of`].
     #[serde(skip)]
     pub omits_fields: bool,
+    /// The result of [`Writers::warnings`](crate::Writers::warnings), for the result of [`Layout::of`].
+    #[serde(skip)]
+    pub schema_warnings: Vec<String>,
     #[serde(skip)]
     positions: OnceLock<HashMap<String, usize>>,
 }
@@ -141,7 +146,7 @@ impl Layout {
         let layout = Scope(rules.iter().map(|it| (Some(&*it.declaration.path), it)).collect()).layout(fields, true);
         let unused = rules.iter().filter(|it| !it.is_used.get()).map(|it| &*it.declaration.path);
         let unmatched = unused.chain(unseen).filter(|_| profile.has_fields()).map(str::to_owned).collect();
-        Layout { unmatched, omits_fields: profile.omits_fields, ..layout }
+        Layout { unmatched, omits_fields: profile.omits_fields, schema_warnings: profile.writers.warnings(), ..layout }
     }
 
     /// Returns the columns, in the order of the first appearance of their fields.
@@ -190,7 +195,7 @@ impl Layout {
         last_values(document, document.members(object))
     }
 
-    /// Returns a sentence for the fields without a column, and for each declaration without a field.
+    /// Returns a sentence for the fields without a column, for each declaration without a field, and for each doubt about a schema.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         let unmatched = self.unmatched.iter().map(|path| {
             format!(
@@ -198,7 +203,11 @@ impl Layout {
                 path.escape_debug()
             )
         });
-        self.omits_fields.then(|| OMITTED_FIELDS.to_owned()).into_iter().chain(unmatched)
+        self.omits_fields
+            .then(|| OMITTED_FIELDS.to_owned())
+            .into_iter()
+            .chain(unmatched)
+            .chain(self.schema_warnings.iter().cloned())
     }
 
     /// Returns a sentence for each field that a query cannot use in the obvious way: renamed fields, mixed fields and maps.
@@ -339,7 +348,8 @@ impl<'a> Scope<'a> {
         let short = self.0.iter().filter(|(path, _)| path.and_then(|path| path.split('.').next()) != Some(name));
         let scope = Scope(short.filter(|_| name == "element").copied().chain(self.enter(name, false).0).collect());
         let kind = wrap(scope.kind(node.inner.as_ref()?)?.into());
-        Some(if node.elements_max.saturating_mul(kind.leaves()) > CELLS_MAX { mixed(node) } else { kind })
+        let cells_max = if node.inner.as_ref()?.values.has(FIXED_NAMES) { DECLARED_CELLS_MAX } else { CELLS_MAX };
+        Some(if node.elements_max.saturating_mul(kind.leaves()) > cells_max { mixed(node) } else { kind })
     }
 }
 

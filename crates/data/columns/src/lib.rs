@@ -3,6 +3,7 @@
 //! A column holds every value of its field, unless the user has declared its type. `docs/decisions/columns.md` explains the rules.
 //!
 //! 1. A [`Reader`] parses each value, and unwraps the envelope of Kafka Connect. A value with a schema becomes a [`Payload`].
+//!    The [`Resolution`] adds the fields that only other versions of the schema have.
 //! 2. It adds the value to the topic's [`Profile`]: the kinds of values, digits and names of each field.
 //! 3. The profile and the declarations determine the [`Layout`]: the name and the [`Type`] of each column.
 //! 4. A [`Scalar`] converts a JSON value to a [`Cell`] of its column, and back.
@@ -14,23 +15,28 @@ pub mod key;
 mod layout;
 mod names;
 mod number;
+pub mod outline;
 mod payload;
 mod profile;
 mod reader;
+mod resolution;
 mod scalar;
 #[cfg(test)]
 mod tests;
+mod writers;
 
 pub use config::{Declaration, Primitive};
 pub use connect::Logical;
 pub use debezium::Effect;
 pub use layout::{Column, Layout, Type};
-pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS};
+pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME};
 pub use number::Number;
 pub use payload::{Payload, PreparedName};
 pub use profile::{Change, OMITTED_FIELDS, Profile};
 pub use reader::{Parsed, Reader, Typed, unwrapped_key};
+pub use resolution::{Completion, Resolution};
 pub use scalar::{Cell, DAY_NS, Form, MILLIS, MILLISECOND_NS, Scalar, parse_time, type_name};
+pub use writers::Writers;
 
 /// The properties of a table that the lake writes and SQL reads.
 pub mod property {

@@ -8,6 +8,12 @@ use crate::layout::{Column, Type};
 pub const PARTITION_ALIAS: &str = "_kafka_partition";
 /// While a column of the lake widens, its name is this prefix and its field id.
 pub const HIDDEN_PREFIX: &str = "_widening_";
+/// The column with the id of a value's schema.
+pub const SCHEMA_ID: &str = "_schema_id";
+/// The column for values that name their schema by a GUID instead.
+pub const SCHEMA_GUID: &str = "_schema_guid";
+/// The column with the name of a value's type. A struct has this field if its other fields do not show its type.
+pub const SCHEMA_NAME: &str = "_schema_name";
 
 /// The record's own parts, and the metadata columns of Iceberg's Java library and of PyArrow.
 const RESERVED: &str = "_partition _kafka_partition _offset _timestamp _key _key:base64 _headers _value _value:base64 _rest _key_bytes \
@@ -16,6 +22,7 @@ const RESERVED: &str = "_partition _kafka_partition _offset _timestamp _key _key
 pub(crate) fn is_reserved(name: &str) -> bool {
     let name = name.to_lowercase();
     RESERVED.split(' ').any(|reserved| reserved == name)
+        || [SCHEMA_ID, SCHEMA_GUID, SCHEMA_NAME].contains(&name.as_str())
         || name.starts_with(HIDDEN_PREFIX)
         || name.starts_with("_headers.")
 }

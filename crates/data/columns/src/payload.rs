@@ -7,7 +7,9 @@ use config::Primitive;
 use data_encoding::BASE64;
 
 use crate::json::{self, DEPTH_MAX, Document, Kind, Known, TOKENS_MAX, TOO_DEEP, TOO_MANY_TOKENS, Token, quote};
+use crate::names::SCHEMA_NAME;
 use crate::number::{from_twos_complement, not_finite_name, shortest, with_point};
+use crate::outline::Constant;
 use crate::profile::{self, traits::*};
 use crate::scalar::{DAY_NS, Form, MILLIS, Scalar};
 
@@ -15,6 +17,8 @@ use crate::scalar::{DAY_NS, Form, MILLIS, Scalar};
 const TEXT_BYTES_MAX: usize = 128 << 20;
 /// More than a profile can hold.
 const EXAMPLE_TOKENS_MAX: usize = 20_000;
+/// A larger example loses its deepest levels, because each row needs a null for each column.
+const NESTED_EXAMPLE_TOKENS_MAX: usize = 5_000;
 /// This suffices for the 1,000 digits that PostgreSQL can declare.
 pub const DECIMAL_BYTES_MAX: usize = 420;
 const DAY_US: i64 = DAY_NS / 1000;
@@ -43,6 +47,8 @@ pub struct Payload {
     tokens: Vec<Token>,
     /// The tokens of the unfinished arrays and objects.
     open: Vec<usize>,
+    /// The number of deepest levels that an example omits.
+    omitted_levels: usize,
     is_row: bool,
     needs_comma: bool,
     error: Option<&'static str>,
@@ -63,6 +69,27 @@ impl Payload {
         write: impl FnOnce(&mut Payload) -> Result<(), E>,
     ) -> Result<Document<'_>, E> {
         self.fill(true, write)
+    }
+
+    /// Writes an example as the whole row. References can give a schema millions of paths, so it keeps only the levels that fit.
+    pub fn example(&mut self, write: impl Fn(&mut Payload) -> Result<(), String>) -> Result<(), String> {
+        for omitted_levels in 0..=profile::DECLARED_DEPTH_MAX {
+            self.omitted_levels = omitted_levels;
+            let tokens = self.row(&write).map(|example| example.tokens.len());
+            self.omitted_levels = 0;
+            if tokens? <= NESTED_EXAMPLE_TOKENS_MAX {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the single value that `write` writes, as the field of a row. `None` if that fails.
+    pub fn constant(write: impl FnOnce(&mut Payload) -> Result<(), &'static str>) -> Option<Constant> {
+        let mut payload = Payload::default();
+        let row = payload.row(|out| write(out.begin(FIXED_NAMES).name(""))).ok()?;
+        let at = row.members(0).next()?;
+        Some(Constant { json: row.source(at).to_owned(), marks: row.marks().split_off(at) })
     }
 
     fn fill<E: From<&'static str>>(
@@ -96,7 +123,9 @@ impl Payload {
 
     /// Whether an example should write null here, because no column could result. This ends the examples of hostile schemas.
     pub fn is_example_full(&self) -> bool {
-        self.open.len() > profile::DEPTH_MAX + 1 || self.tokens.len() > EXAMPLE_TOKENS_MAX || self.text.len() > 4 << 20
+        self.open.len() + self.omitted_levels > profile::DECLARED_DEPTH_MAX + 1
+            || self.tokens.len() > EXAMPLE_TOKENS_MAX
+            || self.text.len() > 4 << 20
     }
 
     /// Returns the start of the next value.
@@ -174,9 +203,50 @@ impl Payload {
     #[inline]
     pub fn name(&mut self, name: &str) -> &mut Payload {
         self.string(name);
+        self.end_name(FIXED_NAMES)
+    }
+
+    /// Like [`Payload::name`], for a name that the schema does not declare. The limits for plain JSON apply to it.
+    pub fn undeclared_name(&mut self, name: &str) -> &mut Payload {
+        self.string(name);
+        self.end_name(0)
+    }
+
+    #[inline]
+    fn end_name(&mut self, traits: u16) -> &mut Payload {
+        if let Some(name) = self.tokens.last_mut() {
+            name.traits = traits;
+        }
         self.text.push(':');
         self.needs_comma = false;
         self
+    }
+
+    /// Adds the name of its type to a nested struct of a row. The row itself has a column for that.
+    pub fn type_name(&mut self, name: &str) {
+        if self.is_row && self.open.len() > 1 {
+            self.name(SCHEMA_NAME).string(name);
+        }
+    }
+
+    /// Writes the name of the member whose value has this index.
+    pub(crate) fn copy_name(&mut self, document: &Document, index: usize) -> &mut Payload {
+        let name = document.token(index - 1);
+        self.word(document.source(index - 1), name.kind, 0);
+        self.end_name(name.traits)
+    }
+
+    /// Writes a nested value of another document, with its types. It fails as [`Payload::check`] does.
+    pub(crate) fn copy(&mut self, document: &Document, index: usize) -> Result<(), &'static str> {
+        let (first, start, count) = (document.token(index), self.start(false), self.tokens.len() as u32);
+        self.text.push_str(document.source(index));
+        self.tokens.extend(document.tokens[index..first.next as usize].iter().map(|token| Token {
+            start: token.start - first.start + start,
+            end: token.end - first.start + start,
+            next: token.next - index as u32 + count,
+            ..*token
+        }));
+        self.check()
     }
 
     /// Like [`Payload::name`], but faster.
@@ -184,7 +254,7 @@ impl Payload {
     pub fn prepared_name(&mut self, name: &PreparedName) -> &mut Payload {
         let (start, next) = (self.text.len() + self.needs_comma as usize, self.tokens.len() + 1);
         self.text.push_str(if self.needs_comma { &name.text } else { &name.text[1..] });
-        self.tokens.push(Token::plain(name.kind, start, self.text.len() - 1, next));
+        self.tokens.push(Token { traits: FIXED_NAMES, ..Token::plain(name.kind, start, self.text.len() - 1, next) });
         self.needs_comma = false;
         self
     }

@@ -9,6 +9,7 @@ use crate::json::{Document, Kind, Known, Token};
 use crate::names::starts_path;
 use crate::number::{DIGITS_MAX, DOUBLE_DIGITS, Number, exact_double};
 use crate::scalar::Form;
+use crate::writers::Writers;
 use traits::*;
 
 /// Further top-level fields get no column.
@@ -19,11 +20,17 @@ const STRUCT_NAMES_MAX: usize = 200;
 const NESTED_NAMES_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
 /// Arrays and objects below this many others are mixed.
-pub(crate) const DEPTH_MAX: usize = 8;
+const DEPTH_MAX: usize = 8;
+/// The limits above guess where plain JSON has data in its names. What a schema declares has only these limits, which protect the memory.
+/// This one applies to the top level, and to all structs together. Examples can use half of it.
+const DECLARED_NAMES_MAX: usize = 10_000;
+/// A table's metadata needs 4 levels of JSON for each level, and parsers accept 128.
+pub(crate) const DECLARED_DEPTH_MAX: usize = 24;
 
 /// The warning for [`Profile::omits_fields`].
-pub const OMITTED_FIELDS: &str = "some fields have no column, because the values have more than 500 top-level names, or a name of \
-    more than 255 bytes. `_rest` has these fields. To give a field a column, declare it in yeoul.table.columns";
+pub const OMITTED_FIELDS: &str = "some fields have no column, because the values have more than 500 top-level names, too many \
+    names beside those of their schema, or a name of more than 255 bytes. `_rest` has these fields. \
+    To give a field a column, declare it in yeoul.table.columns";
 
 /// The bits of [`Values::traits`]. Tables store them, so their numbers must not change.
 pub(crate) mod traits {
@@ -45,7 +52,7 @@ pub(crate) mod traits {
     /// A decimal whose schema gives its scale.
     pub const FIXED_SCALE: u16 = 1 << 13;
     pub const MAP: u16 = 1 << 14;
-    /// An object whose schema gives its names.
+    /// An object whose schema gives its names, or such a name.
     pub const FIXED_NAMES: u16 = 1 << 15;
 
     pub const QUOTED: u16 = STRING | DATE | TIMESTAMP | TIMESTAMPTZ | BINARY;
@@ -106,7 +113,8 @@ impl Values {
             }
             Kind::Text | Kind::EscapedText if token.traits == 0 => STRING,
             Kind::Text | Kind::EscapedText => token.traits,
-            Kind::Array | Kind::Object if depth >= DEPTH_MAX => OPAQUE,
+            Kind::Array | Kind::Object if depth >= DEPTH_MAX && token.traits == 0 => OPAQUE,
+            Kind::Array | Kind::Object if depth >= DECLARED_DEPTH_MAX => OPAQUE,
             Kind::Array => ARRAY,
             Kind::Object => OBJECT | token.traits,
         })
@@ -258,34 +266,52 @@ impl Node {
                 continue;
             }
             let name = document.text(index - 1);
-            elements += match self.members.find(&name, expected).or_else(|| self.add_member(&name, walk)) {
+            elements += match self
+                .members
+                .find(&name, expected)
+                .or_else(|| self.add_member(&name, is_declared(document, index), walk))
+            {
                 Some(position) => {
                     expected = position + 1;
                     self.members.visit(position, object, walk).observe(document, index, depth, walk)
                 }
-                None => self.observe_inner(document, index, depth, walk),
+                None if self.values.has(MAP) => self.observe_inner(document, index, depth, walk),
+                None => 0,
             };
         }
         elements
     }
 
-    /// Returns `None` if the objects are maps, also because of this name.
-    fn add_member(&mut self, name: &str, walk: &mut Walk) -> Option<usize> {
-        if self.values.has(MAP) {
+    /// Returns `None` if the objects are maps, also because of this name, or if the name gets no field.
+    fn add_member(&mut self, name: &str, is_declared: bool, walk: &mut Walk) -> Option<usize> {
+        if self.values.has(MAP) || (walk.is_example && walk.names >= DECLARED_NAMES_MAX / 2) {
             return None;
         }
-        if self.members.list.len() >= self.names_max() || walk.names >= NESTED_NAMES_MAX || name.len() > NAME_BYTES_MAX
-        {
-            self.widen(Values::with(MAP), walk);
+        let has_schema = self.values.has(FIXED_NAMES);
+        let may_guess = walk.names < NESTED_NAMES_MAX + walk.declared_names;
+        let has_room = match (is_declared, has_schema) {
+            (true, _) => walk.declared_names < DECLARED_NAMES_MAX,
+            // A name that was omitted once must not get a field without its earlier values.
+            (false, true) => may_guess && !walk.omits_names,
+            (false, false) => may_guess,
+        };
+        if !has_room || self.members.list.len() >= self.names_max() || name.len() > NAME_BYTES_MAX {
+            // A map would remove the declared fields.
+            if !has_schema {
+                self.widen(Values::with(MAP), walk);
+            } else if !std::mem::replace(&mut walk.omits_names, true) {
+                walk.note(Change::Grown);
+            }
             return None;
         }
+        walk.declared_names += usize::from(is_declared);
         walk.names += 1;
         walk.note(Change::Grown);
         Some(self.members.add(name))
     }
 
     fn names_max(&self) -> usize {
-        if self.values.has(FIXED_NAMES) { NESTED_NAMES_MAX } else { STRUCT_NAMES_MAX }
+        if self.values.has(FIXED_NAMES) { DECLARED_NAMES_MAX } else { STRUCT_NAMES_MAX }
     }
 
     /// Adds the values of another field. The members of a map then share one profile.
@@ -316,6 +342,11 @@ impl Node {
     fn names(&self) -> usize {
         self.members.list.len() + self.children().map(Node::names).sum::<usize>()
     }
+}
+
+/// Whether a schema declares the member whose value has this index.
+fn is_declared(document: &Document, index: usize) -> bool {
+    document.token(index - 1).traits == FIXED_NAMES
 }
 
 /// The fields of objects, in the order of their first appearance.
@@ -378,6 +409,14 @@ impl Members {
 struct Walk {
     /// The number of names in all structs.
     names: usize,
+    /// How many of them came from schemas.
+    #[serde(default)]
+    declared_names: usize,
+    /// Whether a struct of a schema lacks a field for a name.
+    #[serde(default)]
+    omits_names: bool,
+    #[serde(skip)]
+    is_example: bool,
     #[serde(skip)]
     objects: u64,
     #[serde(skip)]
@@ -406,13 +445,16 @@ pub struct Profile {
     /// The declared paths that had no top-level field. Their fields may exceed the limits.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     awaited: BTreeSet<String>,
-    /// Whether a top-level field has exceeded a limit, and gets no column.
+    /// Whether a field has exceeded a limit, and gets no column.
     pub omits_fields: bool,
     /// Whether the `schema` and `payload` of Kafka Connect are ordinary fields.
     pub keeps_envelopes: bool,
     /// Whether the values are change events of Debezium, and the fields are those of their `after`.
     #[serde(default)]
     pub stores_after: bool,
+    /// The schemas of the values.
+    #[serde(default = "Writers::unknown")]
+    pub writers: Writers,
 }
 
 impl Profile {
@@ -425,11 +467,14 @@ impl Profile {
                 continue;
             }
             let name = document.text(index - 1);
-            if let Some(position) = self.fields.find(&name, expected).or_else(|| self.add_field(&name)) {
+            if let Some(position) =
+                self.fields.find(&name, expected).or_else(|| self.add_field(&name, is_declared(document, index)))
+            {
                 expected = position + 1;
                 self.fields.visit(position, object, &mut self.walk).observe(document, index, 0, &mut self.walk);
             }
             if self.walk.change != Change::None {
+                self.omits_fields |= self.walk.omits_names;
                 changed(&name, std::mem::take(&mut self.walk.change));
             }
         }
@@ -438,12 +483,15 @@ impl Profile {
     /// Adds the example of a schema. Unlike a value, it repeats a name for each type of a union.
     pub(crate) fn observe_example(&mut self, document: &Document, changed: &mut dyn FnMut(&str, Change)) {
         let was_irregular = self.walk.is_irregular;
+        self.walk.is_example = true;
         self.observe(document, changed);
+        self.walk.is_example = false;
         self.walk.is_irregular = was_irregular;
     }
 
-    fn add_field(&mut self, name: &str) -> Option<usize> {
-        let has_room = (self.fields.list.len() < FIELDS_MAX && name.len() <= NAME_BYTES_MAX) || self.awaits(name);
+    fn add_field(&mut self, name: &str, is_declared: bool) -> Option<usize> {
+        let fields_max = if is_declared { DECLARED_NAMES_MAX } else { FIELDS_MAX };
+        let has_room = (self.fields.list.len() < fields_max && name.len() <= NAME_BYTES_MAX) || self.awaits(name);
         if has_room || !std::mem::replace(&mut self.omits_fields, true) {
             self.walk.note(Change::Grown);
         }
@@ -467,6 +515,23 @@ impl Profile {
     /// Returns the top-level names, in the order of their first appearance.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.fields.list.iter().map(|(name, _)| name.as_str())
+    }
+
+    /// Returns how many fields have each name, at any depth.
+    pub(crate) fn name_counts(&self) -> HashMap<String, usize> {
+        let (mut counts, mut open) = (HashMap::new(), Vec::from_iter(&self.fields.list));
+        while let Some((name, node)) = open.pop() {
+            *counts.entry(name.clone()).or_default() += 1;
+            open.extend(std::iter::successors(Some(node), |it| it.inner.as_deref()).flat_map(|it| &it.members.list));
+        }
+        counts
+    }
+
+    /// Removes all that may come from the schemas in [`Writers::foreign_ids`].
+    pub fn remove_foreign_fields(&mut self) {
+        let foreign = std::mem::take(&mut self.writers).foreign_fields;
+        self.fields.list.retain(|(name, _)| !foreign.contains(name));
+        self.fields.positions.clear();
     }
 
     /// Whether any value has had a field.

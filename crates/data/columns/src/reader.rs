@@ -1,10 +1,14 @@
 //! Parses the keys and values of records.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
 
 use crate::connect::{Schema, Schemas};
 use crate::debezium::{self, Effect, NULL_PAYLOAD};
 use crate::json::{Document, Kind, Token};
+use crate::names::SCHEMA_ID;
+use crate::outline::{Label, Outline, Owner};
 use crate::payload::Payload;
 use crate::profile::{Change, Profile};
 
@@ -19,6 +23,8 @@ pub trait Typed {
     fn example(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String>;
     /// Identifies the schema in this process, and the value's type in the schema. Equal shapes have equal examples.
     fn shape(&self, bytes: &[u8]) -> [u64; 2];
+    /// Describes the schema and the type of the value. `None` if the schema has no id.
+    fn outline(&self, bytes: &[u8]) -> Result<Option<Outline>, String>;
 }
 
 /// The value of a record.
@@ -29,6 +35,8 @@ pub struct Parsed<'a> {
     pub is_unwrapped: bool,
     /// What it does to an upsert table.
     pub effect: Effect,
+    /// Its schema and its type, if it has a schema id.
+    pub label: Option<Arc<Label>>,
 }
 
 impl<'a> Parsed<'a> {
@@ -42,7 +50,7 @@ impl<'a> Parsed<'a> {
             true => debezium::open(document, after)?,
             false => (document, Effect::Put),
         };
-        Ok(Parsed { document, is_unwrapped, effect })
+        Ok(Parsed { document, is_unwrapped, effect, label: None })
     }
 }
 
@@ -56,15 +64,55 @@ pub fn unwrapped_key(key: &[u8]) -> Option<String> {
     Reader::default().unwrap_key(key, &Profile::default())?
 }
 
+/// What a reader remembers about a type of a schema.
+#[derive(Clone)]
+struct Shape {
+    label: Option<Arc<Label>>,
+    is_foreign: bool,
+}
+
+impl Shape {
+    /// Adds the value's schema and its example to the profile.
+    fn learn(
+        schema: &dyn Typed,
+        bytes: &[u8],
+        profile: &mut Profile,
+        changed: &mut dyn FnMut(&str, Change),
+    ) -> Result<Shape, String> {
+        let outline = schema.outline(bytes)?;
+        let is_new = outline.as_ref().is_some_and(|outline| profile.writers.add(outline));
+        if is_new {
+            changed(SCHEMA_ID, Change::Grown);
+        }
+        if !profile.has_fields() {
+            profile.writers.unfilled = None;
+        }
+        let (mut example, mut after) = (Payload::default(), Vec::new());
+        // Without an example, the values still add their columns.
+        if (is_new || outline.is_none() || profile.writers.is_full())
+            && let Ok(example) = example.row(|out| schema.example(bytes, out))
+            && let Some(example) = fields_of(example, profile, &mut after)
+        {
+            let before = profile.name_counts();
+            profile.observe_example(&example, changed);
+            let added = profile.name_counts().into_iter().filter(|(name, count)| before.get(name) < Some(count));
+            let added = added.map(|(name, _)| name).collect();
+            outline.iter().for_each(|outline| profile.writers.note_unfilled(outline, &added));
+        }
+        let is_foreign = outline.as_ref().is_some_and(|outline| outline.owner != Owner::Topic);
+        Ok(Shape { label: outline.map(|outline| Arc::new(outline.label)), is_foreign })
+    }
+}
+
 /// Buffers and cached schemas. Use a reader with a single profile.
 #[derive(Clone, Default)]
 pub struct Reader {
     tokens: Vec<Token>,
     payload: Payload,
-    example: Payload,
     after: Vec<Token>,
     /// The shapes whose examples the profile has.
-    shapes: BTreeSet<[u64; 2]>,
+    shapes: BTreeMap<[u64; 2], Shape>,
+    completed: Payload,
     value_schemas: Schemas,
     key_schemas: Schemas,
 }
@@ -112,16 +160,27 @@ impl Reader {
         if self.shapes.len() >= SHAPES_MAX {
             self.shapes.clear();
         }
-        // Without an example, the values still add their columns.
-        if self.shapes.insert(schema.shape(bytes))
-            && let Ok(example) = self.example.row(|out| schema.example(bytes, out))
-            && let Some(example) = fields_of(example, profile, &mut self.after)
-        {
-            profile.observe_example(&example, changed);
+        let mut fields = Vec::new();
+        let changed = &mut |field: &str, change: Change| {
+            fields.push(field.to_owned());
+            changed(field, change);
+        };
+        let shape = match self.shapes.entry(schema.shape(bytes)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Shape::learn(schema, bytes, profile, changed)?),
+        };
+        let completion = shape.label.as_ref().and_then(|label| profile.writers.resolution().completion(label, false));
+        let is_completed = completion.is_some();
+        let completed = completion.map_or(Ok(document), |completion| completion.apply(&document, &mut self.completed));
+        let parsed = completed.and_then(|document| Parsed::new(document, true, profile, &mut self.after));
+        if let Ok(parsed) = &parsed {
+            profile.observe(&parsed.document, changed);
         }
-        let parsed = Parsed::new(document, true, profile, &mut self.after)?;
-        profile.observe(&parsed.document, changed);
-        Ok(parsed)
+        if !fields.is_empty() && (shape.is_foreign || (is_completed && profile.writers.foreign_ids().next().is_some()))
+        {
+            profile.writers.foreign_fields.extend(fields);
+        }
+        Ok(Parsed { label: shape.label.clone(), ..parsed? })
     }
 
     /// Returns the `_key` for the bytes after a schema id: the content of a string, or else JSON. It fails as the schema does.

@@ -3,12 +3,14 @@
 mod compare;
 mod decode;
 mod encode;
+mod outline;
 mod parse;
 mod print;
 
 use std::any::Any;
 use std::collections::HashMap;
 
+use columns::outline::Outline;
 use columns::{Logical, Payload, PreparedName};
 use registry::{Flaw, Parsed, Role};
 
@@ -87,6 +89,14 @@ struct Branch {
     id: Id,
     /// Whether the value needs `{"NAME": …}` around it, because another record of the union has the same field names.
     is_labeled: bool,
+    /// Whether a row needs the record's name, because another branch is an object too. That is so for each labeled branch.
+    is_named: bool,
+}
+
+impl Branch {
+    fn plain(id: Id) -> Branch {
+        Branch { id, is_labeled: false, is_named: false }
+    }
 }
 
 #[derive(Clone)]
@@ -112,6 +122,10 @@ struct Notes {
 }
 
 impl Node {
+    fn is_struct(&self) -> bool {
+        matches!((&self.kind, self.meaning), (Kind::Record { .. }, Meaning::Plain))
+    }
+
     fn is_named(&self) -> bool {
         matches!(self.kind, Kind::Record { .. } | Kind::Enum(_) | Kind::Fixed(_) | Kind::Undefined)
     }
@@ -192,6 +206,10 @@ impl Language for Avro {
 
     fn example(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
         Ok(decode::example(self, bytes, out)?)
+    }
+
+    fn outline(&self, bytes: &[u8], outline: &mut Outline) -> Result<(), String> {
+        outline::describe(self, bytes, outline)
     }
 
     fn variant(&self, bytes: &[u8]) -> u64 {

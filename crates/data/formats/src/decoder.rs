@@ -9,13 +9,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use columns::outline::Owner;
 use registry::Source;
 use registry::subject::{names_record_of, source_topics};
 use registry::wire::{self, SchemaId};
 use tokio::time::Instant;
 
-use crate::Schema;
 use crate::remote::{Client, Error, Registered};
+use crate::{Origin, Schema};
 
 /// The limits of a decoder's cache. The bytes are those of the texts.
 const ENTRIES_MAX: usize = 4096;
@@ -136,6 +137,14 @@ enum Relation {
 }
 
 impl Relation {
+    fn owner(self) -> Owner {
+        match self {
+            Relation::Own => Owner::Topic,
+            Relation::OnlyValues => Owner::OtherTopics,
+            Relation::Similar | Relation::Foreign => Owner::Unknown,
+        }
+    }
+
     fn of(topic: &str, part: Part, subjects: &[String]) -> Relation {
         let is_of_source = |subject: &str| source_topics(topic).any(|source| part.subject(source) == subject);
         let is_similar = |subject: &String| is_of_source(subject) || names_record_of(subject, topic);
@@ -179,7 +188,7 @@ pub struct Decoder<S = Schema> {
     client: Client,
     topic: String,
     part: Part,
-    parse: fn(Source) -> Result<S, String>,
+    parse: fn(Source, Origin) -> Result<S, String>,
     entries: HashMap<SchemaId, Entry<S>>,
     cached_bytes: usize,
     /// Whether the topic has a subject, or a schema has decoded a record.
@@ -196,13 +205,13 @@ pub struct Decoder<S = Schema> {
 impl Decoder {
     /// Creates a decoder that parses schemas in this process.
     pub fn new(client: Client, topic: &str, part: Part) -> Decoder {
-        Decoder::with(client, topic, part, |source| Schema::parse(&source))
+        Decoder::with(client, topic, part, |source, origin| Ok(Schema::parse(&source)?.with_origin(origin)))
     }
 }
 
 impl<S> Decoder<S> {
     /// Creates a decoder that caches the results of `parse`.
-    pub fn with(client: Client, topic: &str, part: Part, parse: fn(Source) -> Result<S, String>) -> Decoder<S> {
+    pub fn with(client: Client, topic: &str, part: Part, parse: fn(Source, Origin) -> Result<S, String>) -> Decoder<S> {
         Decoder {
             client,
             topic: topic.to_owned(),
@@ -278,7 +287,8 @@ impl<S> Decoder<S> {
             Ok(Registered { source, subjects }) => {
                 let bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
                 let relation = Relation::of(&self.topic, self.part, &subjects);
-                (Entry::Found(relation, (self.parse)(source).map(Arc::new)), bytes)
+                let origin = Origin { id: frame.id, owner: relation.owner() };
+                (Entry::Found(relation, (self.parse)(source, origin).map(Arc::new)), bytes)
             }
             Err(Error::Unavailable(why)) => return Err(Unavailable(why)),
             Err(error) => (self.miss(frame, error).await?, 0),

@@ -14,8 +14,11 @@ pub mod remote;
 use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use columns::outline::{Outline, Owner};
 pub use columns::{Payload, Typed};
+use registry::wire::SchemaId;
 use registry::{Format, Parsed, Role, Source};
+use serde::{Deserialize, Serialize};
 pub use tokens::without_comments;
 
 /// What each format implements. [`Schema`] and [`Typed`] describe the functions.
@@ -26,6 +29,13 @@ trait Language: Any + Send + Sync {
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String>;
     fn example(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String>;
     fn encode(&self, json: &str) -> Result<Vec<u8>, String>;
+    /// Adds the records and the value's type to an outline.
+    fn outline(&self, bytes: &[u8], outline: &mut Outline) -> Result<(), String>;
+
+    /// Like `decode`, for a schema that may not be the writer's. It also rejects what a consumer would skip.
+    fn decode_exactly(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
+        self.decode(bytes, out)
+    }
 
     /// Identifies the type of a value, if the schema has several.
     fn variant(&self, _bytes: &[u8]) -> u64 {
@@ -37,6 +47,15 @@ trait Language: Any + Send + Sync {
     }
 }
 
+/// How the reader of a topic has found a schema.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Origin {
+    /// The id in the records.
+    pub id: SchemaId,
+    /// Whose subjects contain the schema.
+    pub owner: Owner,
+}
+
 /// A valid schema with its references. Each error is a sentence for the user.
 pub struct Schema {
     format: Format,
@@ -44,6 +63,7 @@ pub struct Schema {
     /// Unique in this process.
     serial: u64,
     text_bytes: usize,
+    origin: Option<Origin>,
 }
 
 impl Schema {
@@ -56,7 +76,18 @@ impl Schema {
             Format::Json => Box::new(json::JsonSchema::parse(source)?),
         };
         let text_bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
-        Ok(Schema { format: source.format, language, text_bytes, serial: SERIAL.fetch_add(1, Ordering::Relaxed) })
+        Ok(Schema {
+            format: source.format,
+            language,
+            text_bytes,
+            origin: None,
+            serial: SERIAL.fetch_add(1, Ordering::Relaxed),
+        })
+    }
+
+    /// Gives its rows a schema id. Unless the schema surely is the writer's, values must then match it exactly.
+    pub fn with_origin(self, origin: Origin) -> Schema {
+        Schema { origin: Some(origin), ..self }
     }
 
     /// Returns the size of its text and of its references.
@@ -110,11 +141,25 @@ impl Schema {
 
 impl Typed for Schema {
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
-        self.language.decode(bytes, out)
+        match self.origin {
+            // Each registry counts its own numbers. A GUID is a hash of its schema.
+            Some(Origin { id: SchemaId::Number(_), owner }) if owner != Owner::Topic => {
+                self.language.decode_exactly(bytes, out)
+            }
+            _ => self.language.decode(bytes, out),
+        }
+    }
+
+    fn outline(&self, bytes: &[u8]) -> Result<Option<Outline>, String> {
+        let Some(Origin { id, owner }) = self.origin else { return Ok(None) };
+        let mut outline = Outline { owner, ..Outline::default() };
+        outline.label.id = id.to_string();
+        self.language.outline(bytes, &mut outline)?;
+        Ok(Some(outline))
     }
 
     fn example(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
-        self.language.example(bytes, out)
+        out.example(|out| self.language.example(bytes, out))
     }
 
     fn shape(&self, bytes: &[u8]) -> [u64; 2] {

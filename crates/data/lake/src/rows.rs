@@ -2,6 +2,7 @@
 
 pub mod admission;
 mod column;
+mod completing;
 pub mod decoding;
 pub mod erasure;
 pub mod evolution;
@@ -109,6 +110,7 @@ pub fn convert(
     loop {
         let (layout, mut changes) = (columns.layout(), Changes::default());
         let mut shredder = Shredder::new(&schema, &layout, format, columns.is_upsert);
+        let (earlier, has_omitted) = (Arc::clone(columns.profile.writers.resolution()), columns.profile.omits_fields);
         let consumed = shredder.add(rows, &mut columns.profile, &mut changes);
         if changes.0.is_empty() {
             let (group, effects, misfits) = shredder.finish(&schema);
@@ -117,6 +119,12 @@ pub fn convert(
             return Converted { schema, group, effects, consumed };
         }
         let causes = changes.complete(&rows[consumed..], &mut columns.profile);
+        let resolution = columns.profile.writers.resolution();
+        if !Arc::ptr_eq(resolution, &earlier) {
+            columns.outdated = resolution.changed_fields(&earlier, columns.profile.stores_after);
+            // The new schema can declare a field whose earlier values are in `_rest`.
+            columns.outdated.extend(causes.keys().filter(|_| has_omitted).cloned());
+        }
         columns.evolve(&causes, "a new field with a similar name");
         schema = columns.schema(&schema);
     }

@@ -87,6 +87,9 @@ pub struct Widening {
 #[derive(Deserialize)]
 pub struct LakeTable {
     properties: BTreeMap<String, String>,
+    /// Whether the profile and the columns omit what may come from schemas outside the topic's subject.
+    #[serde(skip)]
+    pub hides_foreign_fields: bool,
 }
 
 impl LakeTable {
@@ -106,7 +109,11 @@ impl LakeTable {
 
     /// Returns the profile of all rows, or `None` before the first commit.
     pub fn profile(&self) -> Option<Profile> {
-        self.parsed(property::PROFILE)
+        let mut profile: Profile = self.parsed(property::PROFILE)?;
+        if self.hides_foreign_fields {
+            profile.remove_foreign_fields();
+        }
+        Some(profile)
     }
 
     /// Returns the columns for the fields of the values, including the hidden columns.
@@ -122,7 +129,7 @@ impl LakeTable {
 
     /// Returns the number of values that did not fit, by the path of their column.
     pub fn misfits(&self) -> BTreeMap<String, u64> {
-        self.parsed(property::MISFITS).unwrap_or_default()
+        self.parsed(property::MISFITS).filter(|_| !self.hides_foreign_fields).unwrap_or_default()
     }
 
     /// Returns the hidden columns by their names.

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Write};
+use std::sync::Arc;
 
 use columns::json::{Document, quote};
-use columns::{Declaration, Layout, Profile, Reader, Typed, property};
+use columns::outline::Label;
+use columns::{Declaration, Layout, Payload, Profile, Reader, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Typed, property};
 use config::Overrides;
 use config::keys::topic::{YEOUL_TABLE_COLUMNS, YEOUL_TABLE_ENVELOPE, YEOUL_TABLE_MODE};
 use data_encoding::BASE64;
@@ -55,10 +57,16 @@ pub struct Record<'a, H> {
     pub headers: H,
 }
 
+/// A decoded value.
+pub struct Object {
+    json: String,
+    label: Option<Arc<Label>>,
+}
+
 /// A description of all lines of a topic.
 #[derive(Clone, Default)]
 pub struct Rows {
-    profile: Profile,
+    pub(crate) profile: Profile,
     declarations: Vec<Declaration>,
     reader: Reader,
     /// The columns of the values, after [`Rows::finish`].
@@ -92,6 +100,8 @@ impl Rows {
             table.and_then(LakeTable::profile).filter(|it| it.has_fields() && !it.stores_after).unwrap_or(empty);
         let declarations = Declaration::parse_list(declared).unwrap_or_default();
         profile.admit(&declarations);
+        // Unlike the oldest rows of the table, each record shows its schema.
+        profile.writers.unfilled = None;
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
         Rows { profile, declarations, is_upsert: mode == Some("upsert"), ..Rows::default() }
     }
@@ -102,6 +112,7 @@ impl Rows {
         !self.declarations.is_empty()
             || self.layout.omits_fields
             || self.profile.is_irregular()
+            || !self.profile.writers.resolution().is_empty()
             || !is_plain(&self.layout)
     }
 
@@ -111,16 +122,19 @@ impl Rows {
     /// Reading or writing fails, or the lines are not from [`Rows::write`].
     pub fn convert(&mut self, lines: &mut impl BufRead, converted: &mut impl Write) -> io::Result<usize> {
         let (mut line, mut out, mut tokens) = (String::new(), String::new(), Vec::new());
+        let (resolution, mut completed) = (Arc::clone(self.profile.writers.resolution()), Payload::default());
+        let has_fills = !resolution.is_empty();
         while out.len() < 1 << 20 && lines.read_line(&mut line)? > 0 {
-            let (start, (parts, fields)) = (out.len(), line.split_once("\t,").unwrap_or((&line, "")));
+            let start = out.len();
+            let (parts, fields) = line.split_once("\t,").unwrap_or((line.trim_end_matches("}\n"), "}"));
             out.push_str(parts);
-            if !fields.is_empty() {
-                let object = ["{", fields].concat();
-                self.convert_fields(
-                    Document::parse(object.as_bytes(), &mut tokens).map_err(io::Error::other)?,
-                    &mut out,
-                );
+            let object = ["{", fields].concat();
+            let mut document = Document::parse(object.as_bytes(), &mut tokens).map_err(io::Error::other)?;
+            // The line can be older than the reader's first record of another version.
+            if has_fills && let Some(completion) = read_label(parts).and_then(|it| resolution.completion(&it, false)) {
+                document = completion.apply(&document, &mut completed).map_err(io::Error::other)?;
             }
+            self.convert_fields(document, &mut out);
             self.line_bytes_max = self.line_bytes_max.max(out.len() - start);
             line.clear();
         }
@@ -167,8 +181,9 @@ impl Rows {
     }
 
     /// Adds the columns of a value with a schema, and returns its JSON object. Fails as [`Rows::typed_key`] does.
-    pub fn typed_value(&mut self, schema: &dyn Typed, bytes: &[u8]) -> Result<String, String> {
-        Ok(self.reader.typed_value(schema, bytes, &mut self.profile, &mut |_, _| {})?.document.source(0).to_owned())
+    pub fn typed_value(&mut self, schema: &dyn Typed, bytes: &[u8]) -> Result<Object, String> {
+        let parsed = self.reader.typed_value(schema, bytes, &mut self.profile, &mut |_, _| {})?;
+        Ok(Object { json: parsed.document.source(0).to_owned(), label: parsed.label })
     }
 
     /// Counts a `key` or a `value` that has a schema id but stays bytes, for [`Rows::notices`].
@@ -182,7 +197,7 @@ impl Rows {
         &mut self,
         record: Record<'a, impl Iterator<Item = Header<'a>>>,
         key: Option<String>,
-        object: Option<String>,
+        object: Option<Object>,
         lines: &mut Vec<u8>,
     ) -> io::Result<()> {
         let start = lines.len();
@@ -195,7 +210,8 @@ impl Rows {
         }
         self.write_headers(record.headers, lines)?;
         if let Some(object) = object {
-            write_fields(&object, lines);
+            object.label.iter().try_for_each(|label| write_label(label, lines))?;
+            write_fields(&object.json, lines);
         } else if let Some(value) = record.value {
             self.write_value(value, lines)?;
         }
@@ -233,6 +249,22 @@ pub(crate) fn misfit_notice((path, count): (&String, &u64)) -> String {
     format!(
         "the column `{path}` is null for {count} of its values, because they do not fit its type in yeoul.table.columns. `_rest` has them"
     )
+}
+
+fn write_label(label: &Label, lines: &mut Vec<u8>) -> io::Result<()> {
+    write_bytes(if label.id.parse::<i32>().is_ok() { SCHEMA_ID } else { SCHEMA_GUID }, label.id.as_bytes(), lines)?;
+    if !label.name.is_empty() {
+        write_bytes(SCHEMA_NAME, label.name.as_bytes(), lines)?;
+    }
+    Ok(())
+}
+
+/// `parts` is a line up to its tab.
+fn read_label(parts: &str) -> Option<Label> {
+    let (object, mut tokens) = ([parts, "}"].concat(), Vec::new());
+    let parts = Document::parse(object.as_bytes(), &mut tokens).ok()?;
+    let text = |name| parts.member(0, name).map(|at| parts.text(at).into_owned());
+    Some(Label { id: text(SCHEMA_ID).or_else(|| text(SCHEMA_GUID))?, name: text(SCHEMA_NAME).unwrap_or_default() })
 }
 
 fn write_fields(object: &str, lines: &mut Vec<u8>) {

@@ -1,6 +1,6 @@
 //! The SQL that shows the files of a topic as a view (pure).
 
-use columns::{Column, Primitive, Type};
+use columns::{Column, Primitive, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, Type};
 
 use super::rows::{Content, Rows};
 use super::tokens::{identifier, literal};
@@ -25,7 +25,7 @@ const PARTS: [(&str, &str); 9] = [
 /// Returns the statement that creates the view of a topic.
 pub fn create(topic: &str, rows: &Rows, paths: &[String]) -> String {
     let fields = rows.layout.columns().iter().map(|column| (column.name.as_str(), sql_type(&column.kind, "VARCHAR")));
-    let types = fields.chain(PARTS.map(|(name, sql)| (name, sql.to_owned())));
+    let types = fields.chain(PARTS.into_iter().chain(labels(rows)).map(|(name, sql)| (name, sql.to_owned())));
     let types: Vec<String> = types.map(|(name, sql)| format!("{}: {}", identifier(name), literal(&sql))).collect();
     let paths: Vec<String> = paths.iter().map(|path| literal(path)).collect();
     format!(
@@ -81,8 +81,15 @@ pub fn columns(rows: &Rows) -> Vec<(String, String)> {
         ("_key", of(rows.keys)),
         ("_headers", headers.as_str()),
     ];
-    let parts = optional.into_iter().flatten().chain(fixed);
+    let parts = optional.into_iter().flatten().chain(fixed).chain(labels(rows));
     fields.chain(parts.map(|(name, kind)| (name.to_owned(), kind.to_owned()))).collect()
+}
+
+/// Returns the names and types of the columns that identify the schemas of the values.
+fn labels<'a>(rows: &Rows) -> impl Iterator<Item = (&'a str, &'a str)> {
+    let writers = &rows.profile.writers;
+    let common = (!writers.is_empty()).then_some([(SCHEMA_ID, "INTEGER"), (SCHEMA_NAME, "VARCHAR")]);
+    common.into_iter().flatten().chain(writers.has_guids().then_some((SCHEMA_GUID, "VARCHAR")))
 }
 
 fn has_value(rows: &Rows) -> bool {
@@ -103,6 +110,7 @@ fn selection(rows: &Rows) -> Vec<String> {
         format!("{} AS _key", bytes("_key", "\"_key:base64\"", rows.keys)),
         format!("[{header} FOR header IN coalesce(_headers, [])] AS _headers"),
     ]);
+    columns.extend(labels(rows).map(|(name, _)| name.to_owned()));
     columns
 }
 

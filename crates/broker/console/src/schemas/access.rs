@@ -68,6 +68,19 @@ impl Registry {
         Registry { cx: cx.clone(), deadline, outage: OnceLock::new() }
     }
 
+    /// Whether the viewer may see the fields of all these schemas. If the registry cannot tell, that needs the permission for all topics.
+    pub async fn may_describe_all(&self, writers: &columns::Writers) -> bool {
+        let sees_all = may_describe(&self.cx, "*");
+        for id in Vec::from_iter(writers.foreign_ids()) {
+            let kind = if id.parse::<i32>().is_ok() { "ids" } else { "guids" };
+            match self.get(&Url::new("/schemas").join(kind).join(id).to_string()).await {
+                Err(error) if !sees_all || matches!(error, remote::Error::Denied(_)) => return false,
+                _ => {}
+            }
+        }
+        sees_all || !writers.is_full()
+    }
+
     /// Returns `None` if the registry lacks it. The caller must check [`may_describe`] for subjects.
     pub(super) async fn find<T: DeserializeOwned>(&self, target: Url) -> Result<Option<T>> {
         let cx = &self.cx;

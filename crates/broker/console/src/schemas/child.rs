@@ -15,7 +15,7 @@ use std::process::{self, Command, ExitCode, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use formats::{Payload, Schema, Typed};
+use formats::{Origin, Payload, Schema, Typed};
 use registry::wire::SchemaId;
 use registry::{Role, Source};
 use serde::de::DeserializeOwned;
@@ -54,7 +54,9 @@ pub(super) enum Question {
     /// See [`Schema::encode_text`].
     Encode(Source, String),
     /// The child keeps the schema for `Decode`.
-    Load(SchemaId, Source),
+    Load(Origin, Source),
+    /// The only part has a value of a loaded schema. The answer is that of [`Typed::outline`].
+    Outline(SchemaId),
     /// Each entry has a part with its bytes. The answer has [`Shapes`], and two parts for each success: JSON and its marks.
     Decode(Vec<(SchemaId, Output)>),
 }
@@ -223,10 +225,15 @@ impl Worker {
             }
             Question::Serialize(source) => with_schema(&source, |schema| schema.serialized()),
             Question::Encode(source, text) => with_schema(&source, |schema| schema.encode_text(&text)),
-            Question::Load(id, source) => with_schema(&source, |schema| {
-                self.schemas.insert(id, schema);
+            Question::Load(origin, source) => with_schema(&source, |schema| {
+                self.schemas.insert(origin.id, schema.with_origin(origin));
                 Ok(())
             }),
+            Question::Outline(id) => {
+                let loaded =
+                    self.schemas.get(&id).zip(values.first()).ok_or_else(|| "the schema is not loaded".to_owned());
+                serde_json::to_vec(&loaded.and_then(|(schema, value)| schema.outline(value)))
+            }
             Question::Decode(entries) => serde_json::to_vec(&Ok::<_, String>(self.decode_batch(entries, values))),
         }
     }

@@ -6,7 +6,9 @@ use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
+use columns::outline::Outline;
 use columns::{Payload, Typed};
+use formats::Origin;
 use formats::decoder::{Decoded, Decoder, Frame, Part};
 use formats::remote::Client;
 use protocol::records::RecordRef;
@@ -70,6 +72,11 @@ impl Typed for Value {
         examples.ok().and_then(|mut examples| examples.pop()).ok_or("there is no example")??.decode(&[], out)
     }
 
+    fn outline(&self, _: &[u8]) -> Result<Option<Outline>, String> {
+        let (child, id, bytes) = &self.origin;
+        child.ask(&Question::Outline(*id), &[bytes.into()], QUESTION_DURATION_MAX).map_err(|error| error.to_string())?.0
+    }
+
     fn shape(&self, _: &[u8]) -> [u64; 2] {
         self.shape
     }
@@ -95,7 +102,7 @@ fn decode(
 
 /// The decoder of a topic for a viewer. It starts no process before the first known schema.
 pub(crate) struct Decoding {
-    decoders: [Decoder<Source>; 2],
+    decoders: [Decoder<(Origin, Source)>; 2],
     /// The schemas that the registry has denied or failed to send, and those that have ended a child.
     failures: BTreeMap<SchemaId, String>,
     /// Why the first message with a schema id stayed undecoded, in English.
@@ -109,7 +116,8 @@ impl Decoding {
     pub fn new(cx: &Context, topic: &str, output: Output, duration_max: Duration) -> Decoding {
         let deadline = Instant::now() + duration_max;
         let client = Client::through(Box::new(Registry::until(cx, deadline)));
-        let decoders = [Part::Key, Part::Value].map(|part| Decoder::with(client.clone(), topic, part, Ok));
+        let decoders = [Part::Key, Part::Value]
+            .map(|part| Decoder::with(client.clone(), topic, part, |source, origin| Ok((origin, source))));
         Decoding {
             decoders,
             failures: BTreeMap::new(),
@@ -195,7 +203,7 @@ impl Worker {
     fn value(
         &mut self,
         id: SchemaId,
-        source: &Source,
+        source: &(Origin, Source),
         frames: &[Option<Frame>],
         index: usize,
     ) -> Result<Result<Value, String>, String> {
@@ -227,9 +235,9 @@ impl Worker {
         Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX).map(Arc::new)
     }
 
-    fn load(&mut self, child: &Child, id: SchemaId, source: &Source) -> io::Result<()> {
+    fn load(&mut self, child: &Child, id: SchemaId, (origin, source): &(Origin, Source)) -> io::Result<()> {
         if !self.loaded.contains(&id) {
-            match child.ask(&Question::Load(id, source.clone()), &[], QUESTION_DURATION_MAX)?.0 {
+            match child.ask(&Question::Load(*origin, source.clone()), &[], QUESTION_DURATION_MAX)?.0 {
                 Ok(()) => self.loaded.extend([id]),
                 Err(why) => self.invalid.extend([(id, format!("the schema is invalid: {why}"))]),
             }

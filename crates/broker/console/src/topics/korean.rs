@@ -417,6 +417,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "레이크가 읽지 못한 메시지: {count}개. 이 메시지는 합계에서 빠지며 {table} 테이블에 있습니다.",
     ),
     (
+        "Some columns are hidden, because you need the permission `Describe` for the subject of their schema.",
+        "일부 컬럼은 표시하지 않습니다. 해당 스키마의 서브젝트에 대한 `Describe` 권한이 필요합니다.",
+    ),
+    (
         "Some fields of {topic} have no column, because their names are too many or too long. `_rest` has them.",
         "이름이 너무 많거나 길어서 {topic} 토픽의 일부 필드에는 열이 없습니다. 이 필드는 `_rest`에 있습니다.",
     ),

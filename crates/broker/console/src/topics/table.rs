@@ -10,6 +10,7 @@ use sql::catalog::{Catalog, LakeTable};
 
 use super::header::{Header, TopicTab, find, header, page};
 use crate::prelude::*;
+use crate::schemas::Registry;
 
 pub(super) fn routes(routes: &mut Routes) {
     let doc = Doc("getTable", "Returns the state of the topic's table in the lake. It needs the permission `Read`.");
@@ -38,6 +39,8 @@ struct TableState {
     /// The number of messages that are in the error table instead.
     error_rows: u64,
     columns: Vec<TableColumn>,
+    /// Whether `columns` omits some, because the viewer may not describe their schema.
+    hides_columns: bool,
     #[serde(flatten)]
     gaps: Gaps,
 }
@@ -61,6 +64,8 @@ pub(crate) struct Gaps {
     has_raw_rows: bool,
     /// The paths in `yeoul.table.columns` that match no field.
     unmatched_declarations: Vec<String>,
+    /// Why rows can differ from what a consumer with a schema reads, in English.
+    schema_warnings: Vec<String>,
 }
 
 /// The values that do not fit the declared type of a column.
@@ -74,7 +79,13 @@ impl Gaps {
     pub(crate) fn new(misfits: &BTreeMap<String, u64>, layout: &Layout, has_raw_rows: bool) -> Gaps {
         let misfits = misfits.iter().map(|(column, count)| Misfits { column: column.clone(), count: *count });
         let unmatched_declarations = layout.unmatched.iter().cloned().collect();
-        Gaps { misfits: misfits.collect(), omits_fields: layout.omits_fields, has_raw_rows, unmatched_declarations }
+        Gaps {
+            misfits: misfits.collect(),
+            omits_fields: layout.omits_fields,
+            has_raw_rows,
+            unmatched_declarations,
+            schema_warnings: layout.schema_warnings.clone(),
+        }
     }
 
     pub(crate) fn render(&self, cx: &Context, topic: &str) -> Markup {
@@ -97,6 +108,9 @@ impl Gaps {
                         topic = name(topic), path = name(path))) }
                 }
             }
+            @for warning in &self.schema_warnings {
+                div.note.warning { p lang="en" { (name(topic)) ": " (visible(warning)) "." } }
+            }
             @if self.omits_fields {
                 div.note.warning {
                     p { (t!(cx, "Some fields of {topic} have no column, because their names are too many or too long. `_rest` has them.", topic = name(topic))) }
@@ -106,10 +120,15 @@ impl Gaps {
     }
 }
 
-/// Returns the last commit of a topic's table. It fails if no catalog answers.
+/// Returns the last commit of a topic's table, as far as the viewer may see it. It fails if no catalog answers.
 pub(super) async fn peek(cx: &Context, topic: &Topic) -> io::Result<Option<LakeTable>> {
     let url = cx.inspector().config().monitoring.lake_url.clone().ok_or(io::ErrorKind::NotConnected)?;
-    Catalog(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await
+    let found = Catalog(&url).peek(&topic.name, &cx.inspector().cluster_id().unwrap_or_default()).await?;
+    let Some(mut table) = found else { return Ok(None) };
+    // The lake decodes with its own permissions, and a producer can name any schema.
+    let writers = table.profile().unwrap_or_default().writers;
+    table.hides_foreign_fields = !Registry::new(cx).may_describe_all(&writers).await;
+    Ok(Some(table))
 }
 
 async fn gather(cx: Context, _: NoInput) -> Result<TopicTable> {
@@ -136,6 +155,7 @@ fn state(topic: &str, table: &LakeTable) -> TableState {
         error_rows: table.count(property::ERROR_ROWS),
         delay: table.property(property::INCOMPLETE_REASON).map(str::to_owned),
         columns: columns.collect(),
+        hides_columns: table.hides_foreign_fields,
         gaps: Gaps::new(&table.misfits(), &layout, table.count(property::RAW_ROWS) > 0),
     }
 }
@@ -154,6 +174,9 @@ fn render(cx: &Context, view: &TopicTable) -> Page {
                 }
                 (table.gaps.render(cx, &view.topic.name))
                 (column_list(cx, table))
+                @if table.hides_columns {
+                    p.note { (t!(cx, "Some columns are hidden, because you need the permission `Describe` for the subject of their schema.")) }
+                }
             } @else if view.catalog_answers {
                 p.empty { (t!(cx, "The lake has no table of this topic. To get one, set `yeoul.table.enable=true` for the topic.")) }
             } @else {

@@ -31,11 +31,16 @@ pub fn value(schema: &Avro, bytes: &[u8], out: &mut Payload) -> Decoded {
     if input.rest.is_empty() { Ok(()) } else { Err("the Avro data continues after the end of its schema") }
 }
 
+/// Writes a value of any type in the schema.
+pub fn part(schema: &Avro, id: Id, bytes: &[u8], out: &mut Payload) -> Decoded {
+    Input::new(schema, bytes).value(id, out)
+}
+
 /// Returns the type of a whole value. A topic with several types of events has a union.
 pub fn root(schema: &Avro, bytes: &[u8]) -> Decoded<Branch> {
     match &schema.nodes[schema.root].kind {
         Kind::Union(branches) => Input::new(schema, bytes).choice(branches).copied(),
-        _ => Ok(Branch { id: schema.root, is_labeled: false }),
+        _ => Ok(Branch::plain(schema.root)),
     }
 }
 
@@ -101,7 +106,8 @@ impl<'a> Input<'a> {
         // Most fields are optional, so a second call would be costly. A branch is never a union.
         if let Kind::Union(branches) = &node.kind {
             match *self.choice(branches)? {
-                Branch { id, is_labeled: false } => node = &nodes[id],
+                Branch { id, is_named: false, .. } => node = &nodes[id],
+                Branch { id, is_labeled: false, .. } => return self.record(&nodes[id], true, out),
                 branch => return labeled(nodes, branch, out, |id, out| self.value(id, out)),
             }
         }
@@ -121,7 +127,9 @@ impl<'a> Input<'a> {
             Kind::Enum(symbols) => out.string(self.choice::<String>(symbols)?),
             Kind::Array(items) => out.begin_array().and_then(|()| self.blocks(*items, false, out))?,
             Kind::Map(values) => out.begin_map().and_then(|()| self.blocks(*values, true, out))?,
-            Kind::Record { fields, .. } if matches!(node.meaning, Meaning::Plain) => self.record(fields, out)?,
+            Kind::Record { fields, .. } if matches!(node.meaning, Meaning::Plain) => {
+                self.record(node, fields.is_empty(), out)?
+            }
             Kind::Record { .. } => {
                 let scale = self.number()?;
                 out.variable_decimal(self.bytes()?, scale);
@@ -130,9 +138,13 @@ impl<'a> Input<'a> {
         Ok(())
     }
 
-    fn record(&mut self, fields: &[Field], out: &mut Payload) -> Decoded {
+    fn record(&mut self, node: &Node, is_named: bool, out: &mut Payload) -> Decoded {
         out.begin_struct()?;
-        for Field { name, prepared, id, .. } in fields {
+        if is_named {
+            self.spend(node.name.len())?;
+            out.type_name(&node.name);
+        }
+        for Field { name, prepared, id, .. } in node.fields() {
             self.spend(name.len() + ELEMENT_BYTES)?;
             self.value(*id, out.prepared_name(prepared))?;
         }
@@ -170,6 +182,7 @@ fn labeled(
         return write(branch.id, out);
     }
     out.begin_struct()?;
+    out.type_name(&nodes[branch.id].name);
     write(branch.id, out.name(&nodes[branch.id].name)).map(|()| out.end())
 }
 
@@ -202,7 +215,7 @@ fn binary(bytes: &[u8], meaning: Meaning, out: &mut Payload) -> Decoded {
 
 pub fn example(schema: &Avro, bytes: &[u8], out: &mut Payload) -> Decoded {
     let mut example = Example { nodes: &schema.nodes, open: Vec::new() };
-    labeled(&schema.nodes, root(schema, bytes)?, out, |id, out| example.value(id, out))
+    labeled(&schema.nodes, root(schema, bytes)?, out, |id, out| example.value(id, false, out))
 }
 
 struct Example<'a> {
@@ -212,7 +225,7 @@ struct Example<'a> {
 }
 
 impl Example<'_> {
-    fn value(&mut self, id: Id, out: &mut Payload) -> Decoded {
+    fn value(&mut self, id: Id, is_named: bool, out: &mut Payload) -> Decoded {
         let node = &self.nodes[id];
         self.open.push(id);
         match (&node.kind, node.meaning) {
@@ -227,6 +240,9 @@ impl Example<'_> {
             }
             (Kind::Record { fields, .. }, Meaning::Plain) => {
                 out.begin_struct()?;
+                if is_named || fields.is_empty() {
+                    out.type_name(&node.name);
+                }
                 fields.iter().try_for_each(|field| self.each(Some(&field.name), field.id, out))?;
                 out.end();
             }
@@ -238,15 +254,20 @@ impl Example<'_> {
 
     /// Writes a member or an element for each branch, so that the column holds all of them from the start.
     fn each(&mut self, name: Option<&str>, id: Id, out: &mut Payload) -> Decoded {
-        let (nodes, only) = (self.nodes, [Branch { id, is_labeled: false }]);
+        let (nodes, only) = (self.nodes, [Branch::plain(id)]);
         for branch in if let Kind::Union(branches) = &nodes[id].kind { &branches[..] } else { &only } {
             if out.is_example_full() {
                 break;
             }
+            if branch.id != id && matches!(nodes[branch.id].kind, Kind::Null) {
+                continue;
+            }
             let out = if let Some(name) = name { out.name(name) } else { &mut *out };
             match self.open.contains(&branch.id) {
                 true => out.null(),
-                false => labeled(nodes, *branch, out, |id, out| self.value(id, out))?,
+                false => {
+                    labeled(nodes, *branch, out, |id, out| self.value(id, branch.is_named && !branch.is_labeled, out))?
+                }
             }
         }
         Ok(())

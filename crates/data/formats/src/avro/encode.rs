@@ -91,6 +91,14 @@ pub fn wrong_defaults(schema: &Avro) -> impl Iterator<Item = String> {
     })
 }
 
+/// Returns the bytes of a field's valid default. `steps` counts the work for all defaults of the schema.
+pub fn default(schema: &Avro, field: &Field, steps: &mut usize) -> Option<Vec<u8>> {
+    let mut encoder = Encoder { nodes: &schema.nodes, out: Vec::new(), steps: *steps };
+    let written = encoder.default(field, 0, Origin::Default);
+    *steps = encoder.steps;
+    written.ok().map(|()| encoder.out)
+}
+
 fn explain(schema: &Avro, Misfit(problem, mut path): Misfit) -> String {
     path.reverse();
     let place = if path.is_empty() { "the value".to_owned() } else { format!("the field `{}`", path.join(".")) };

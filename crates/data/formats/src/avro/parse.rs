@@ -107,11 +107,15 @@ impl Avro {
             Kind::Record { .. } => *first_with.entry(BTreeSet::from_iter(node.positions.keys())).or_insert(id),
             _ => id,
         }));
+        let structs = Vec::from_iter(self.nodes.iter().map(Node::is_struct));
+        let maps = Vec::from_iter(self.nodes.iter().map(|node| matches!(node.kind, Kind::Map(_))));
         for node in &mut self.nodes {
             let Kind::Union(branches) = &mut node.kind else { continue };
             let mut sizes = HashMap::new();
             branches.iter().for_each(|it| *sizes.entry(groups[it.id]).or_insert(0) += 1);
             branches.iter_mut().for_each(|it| it.is_labeled = sizes[&groups[it.id]] > 1);
+            let objects = branches.iter().filter(|it| structs[it.id] || maps[it.id]).count();
+            branches.iter_mut().for_each(|it| it.is_named = it.is_labeled || (structs[it.id] && objects > 1));
         }
     }
 }
@@ -190,7 +194,7 @@ impl Parser {
         }
         let ids: Vec<Id> = parts.into_iter().map(|part| self.node(part, space, depth)).collect::<Result<_, _>>()?;
         positions(ids.iter().map(|id| &self.schema.nodes[*id].name), "a union")?;
-        let kind = Kind::Union(ids.into_iter().map(|id| Branch { id, is_labeled: false }).collect());
+        let kind = Kind::Union(ids.into_iter().map(Branch::plain).collect());
         Ok(self.add(Node { kind, name: "union".to_owned(), ..Node::default() }))
     }
 

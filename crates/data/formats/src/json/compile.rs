@@ -241,7 +241,9 @@ impl Compiler<'_> {
         let name = |at: usize| json.text(at - 1).into_owned();
         for at in self.children(at, "properties", Kind::Object)? {
             typed.properties.insert(name(at), self.id(at));
-            typed.defaults.extend(self.files.member(at, "default").map(|_| name(at)));
+            let default = self.files.member(at, "default");
+            typed.defaults.extend(default.map(|_| name(at)));
+            typed.filled.extend(default.filter(|it| json.token(*it).kind != Kind::Null).map(|_| name(at)));
         }
         for at in self.children(at, "patternProperties", Kind::Object)? {
             typed.patterns.push((self.pattern(name(at)), self.id(at)));

@@ -6,8 +6,10 @@ use indexmap::IndexSet;
 
 use super::{Id, JsonSchema, Node, Typed};
 
-/// With more subschemas for one value, the value alone gives the type.
-const ALTERNATIVES_MAX: usize = 200;
+/// With more subschemas for one value, the value alone gives the type. GitHub's webhooks have about 300 types of events.
+const ALTERNATIVES_MAX: usize = 1000;
+/// The types of events often share their parts. In a shorter list, the search for duplicates costs more than it saves.
+const DUPLICATES_MIN: usize = 8;
 
 type Written = Result<(), &'static str>;
 
@@ -25,22 +27,32 @@ impl JsonSchema {
             }
             next += 1;
         }
-        all
+        if all.len() < DUPLICATES_MIN { all } else { all.into_iter().collect::<IndexSet<_>>().into_iter().collect() }
     }
 
-    fn typed(&self, ids: &[Id], name: &str) -> impl Iterator<Item = &Typed> {
+    pub(super) fn typed(&self, ids: &[Id], name: &str) -> impl Iterator<Item = &Typed> {
         ids.iter().filter_map(move |id| match self.node(*id) {
             Node::Typed(typed) if typed.name == name => Some(&**typed),
             _ => None,
         })
     }
 
-    fn member(&self, ids: &[Id], name: &str) -> Vec<Id> {
-        let unlisted = |object: &Typed| if object.patterns.is_empty() { object.rest } else { super::ANY };
-        self.alternatives(self.typed(ids, "object").map(|it| it.properties.get(name).copied().unwrap_or(unlisted(it))))
+    pub(super) fn member(&self, ids: &[Id], name: &str) -> Vec<Id> {
+        self.property(ids, name).0
     }
 
-    fn items(&self, ids: &[Id]) -> Vec<Id> {
+    /// Returns the nodes of a member, and whether `properties` lists it.
+    fn property(&self, ids: &[Id], name: &str) -> (Vec<Id>, bool) {
+        let mut is_declared = false;
+        let nodes = self.alternatives(self.typed(ids, "object").map(|object| {
+            let declared = object.properties.get(name).copied();
+            is_declared |= declared.is_some();
+            declared.unwrap_or(if object.patterns.is_empty() { object.rest } else { super::ANY })
+        }));
+        (nodes, is_declared)
+    }
+
+    pub(super) fn items(&self, ids: &[Id]) -> Vec<Id> {
         self.alternatives(self.typed(ids, "array").flat_map(|array| array.tuple.iter().copied().chain([array.rest])))
     }
 
@@ -64,7 +76,13 @@ impl JsonSchema {
                 if at > 0 && self.is_map(ids) { out.begin_map() } else { out.begin_struct() }?;
                 for at in json.members(at) {
                     let name = json.text(at - 1);
-                    self.write(&self.member(ids, &name), json, at, out.name(&name))?;
+                    let (member, is_declared) = self.property(ids, &name);
+                    self.write(
+                        &member,
+                        json,
+                        at,
+                        if is_declared { out.name(&name) } else { out.undeclared_name(&name) },
+                    )?;
                 }
                 out.end();
             }

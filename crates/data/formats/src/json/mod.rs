@@ -4,6 +4,7 @@ mod bundle;
 mod compatibility;
 mod compile;
 mod decode;
+mod outline;
 mod references;
 mod validate;
 
@@ -12,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use columns::json::{Document, Kind, quote};
+use columns::outline::Outline;
 use columns::{Payload, Primitive};
 use indexmap::IndexMap;
 use regex_automata::meta::Regex;
@@ -68,6 +70,8 @@ struct Typed {
     required: BTreeSet<String>,
     /// The properties with a default.
     defaults: BTreeSet<String>,
+    /// Those whose default is not null.
+    filled: BTreeSet<String>,
     /// The other properties that a property needs.
     dependent_names: BTreeMap<String, BTreeSet<String>>,
     dependent_schemas: BTreeMap<String, Id>,
@@ -129,6 +133,18 @@ impl Language for JsonSchema {
     fn decode(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
         let mut tokens = Vec::new();
         Ok(self.write(&self.alternatives([ROOT]), &Document::parse_value(bytes, &mut tokens)?, 0, out)?)
+    }
+
+    fn decode_exactly(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
+        let mut tokens = Vec::new();
+        let json = Document::parse_value(bytes, &mut tokens)?;
+        outline::check_names(self, &json)?;
+        Ok(self.write(&self.alternatives([ROOT]), &json, 0, out)?)
+    }
+
+    fn outline(&self, _: &[u8], outline: &mut Outline) -> Result<(), String> {
+        outline::describe(self, outline);
+        Ok(())
     }
 
     fn example(&self, _: &[u8], out: &mut Payload) -> Result<(), String> {

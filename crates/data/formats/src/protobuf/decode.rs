@@ -11,12 +11,11 @@ type Written = Result<(), &'static str>;
 
 /// An absent field has its default, unless the format can tell that it is unset.
 pub fn message(message: &DynamicMessage, out: &mut Payload) -> Written {
-    out.begin_struct()?;
-    for field in declared_fields(&message.descriptor()) {
+    let descriptor = message.descriptor();
+    begin(&descriptor, out)?;
+    for field in declared_fields(&descriptor) {
         out.name(declared(field.name()));
-        let has_default =
-            || field.field_descriptor_proto().default_value.is_some() && field.containing_oneof().is_none();
-        if !field.supports_presence() || message.has_field(&field) || has_default() {
+        if has_default(&field) || message.has_field(&field) {
             value(&field, &message.get_field(&field), out)?;
         } else {
             out.null();
@@ -26,7 +25,37 @@ pub fn message(message: &DynamicMessage, out: &mut Payload) -> Written {
     Ok(())
 }
 
-fn value(field: &FieldDescriptor, item: &Value, out: &mut Payload) -> Written {
+/// A struct without fields would get no column, although it can be the choice of a `oneof`.
+fn begin(message: &MessageDescriptor, out: &mut Payload) -> Written {
+    out.begin_struct()?;
+    if message.fields().len() == 0 {
+        out.type_name(message.full_name());
+    }
+    Ok(())
+}
+
+/// Whether the field has a value even if it is absent.
+pub fn has_default(field: &FieldDescriptor) -> bool {
+    !field.supports_presence()
+        || (field.field_descriptor_proto().default_value.is_some() && field.containing_oneof().is_none())
+}
+
+/// Whether the schema has no place for a field, at any depth.
+pub fn has_unknown_fields(message: &DynamicMessage) -> bool {
+    fn below(value: &Value) -> bool {
+        match value {
+            Value::Message(message) => has_unknown_fields(message),
+            Value::List(items) => items.iter().any(below),
+            Value::Map(entries) => entries.values().any(below),
+            _ => false,
+        }
+    }
+    let is_extension = |number| message.descriptor().extension_ranges().any(|range| range.contains(&number));
+    message.unknown_fields().any(|field| !is_extension(field.number()))
+        || message.fields().any(|(_, value)| below(value))
+}
+
+pub fn value(field: &FieldDescriptor, item: &Value, out: &mut Payload) -> Written {
     match item {
         Value::Bool(it) => out.boolean(*it),
         Value::I32(it) => out.long((*it).into()),
@@ -97,7 +126,7 @@ fn known(field: &FieldDescriptor, message: &DynamicMessage, out: &mut Payload) -
 
 /// `outer` has the messages around this one.
 pub fn example(message: MessageDescriptor, outer: &mut Vec<MessageDescriptor>, out: &mut Payload) -> Written {
-    out.begin_struct()?;
+    begin(&message, out)?;
     outer.push(message.clone());
     for field in declared_fields(&message) {
         out.name(declared(field.name()));

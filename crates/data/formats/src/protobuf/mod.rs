@@ -8,12 +8,14 @@ mod decode;
 mod encode;
 mod limits;
 mod names;
+mod outline;
 mod print;
 
 use std::any::Any;
 
 use columns::Payload;
 use columns::json::Document;
+use columns::outline::Outline;
 use data_encoding::BASE64;
 use prost_reflect::prost::encoding::decode_varint;
 use prost_reflect::{DynamicMessage, FieldDescriptor, FileDescriptor, MapKey, MessageDescriptor, Value};
@@ -113,6 +115,22 @@ impl Language for Protobuf {
             return Err("the value has no message indexes, and is not the first message of its schema".to_owned());
         }
         Ok(decode::message(&message, out)?)
+    }
+
+    fn decode_exactly(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {
+        let (kind, body) = self.split(bytes)?;
+        let message = DynamicMessage::decode(kind, body).map_err(|error| error.to_string())?;
+        if decode::has_unknown_fields(&message) {
+            return Err(
+                "the value has a field that the schema lacks, and the topic's subject lacks the schema".to_owned()
+            );
+        }
+        Ok(decode::message(&message, out)?)
+    }
+
+    fn outline(&self, bytes: &[u8], outline: &mut Outline) -> Result<(), String> {
+        outline::describe(&self.file, &self.split(bytes)?.0, outline);
+        Ok(())
     }
 
     fn example(&self, bytes: &[u8], out: &mut Payload) -> Result<(), String> {

@@ -17,6 +17,9 @@ pub mod id {
     pub const VALUE: i32 = 10;
     pub const ERROR: i32 = 11;
     pub const KEY_BYTES: i32 = 12;
+    pub const SCHEMA_ID: i32 = 13;
+    pub const SCHEMA_NAME: i32 = 14;
+    pub const SCHEMA_GUID: i32 = 15;
     /// The value's fields have higher ids.
     pub const RESERVED_MAX: i32 = 20;
 }

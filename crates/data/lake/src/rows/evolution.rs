@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use columns::{Column, Declaration, HIDDEN_PREFIX, Layout, Profile, property};
+use columns::{Column, Declaration, HIDDEN_PREFIX, Layout, Profile, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME, property};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -25,6 +25,7 @@ pub const STATE: &str = "yeoul.column-state";
 const UPSERT_PREFIX: &str = "upsert ";
 
 const NEW_DECLARATIONS: &str = "a change of yeoul.table.columns";
+const NEW_SCHEMA: &str = "another version of the schema";
 const FROZEN_FORMAT: &str = "the table has rows, so it ignores the change of yeoul.table.format to or from `raw`. To apply the change, \
     stop the lake and delete the folders topics/TOPIC and errors/TOPIC. That loses the rows that the topic no longer has";
 
@@ -79,6 +80,9 @@ pub struct Columns {
     pub is_raw: Option<bool>,
     /// Whether the table is older than profiles, and its profile is not built yet.
     pub needs_scan: bool,
+    /// The fields whose stored values a new schema changes. The next [`Columns::evolve`] replaces their columns.
+    #[serde(skip)]
+    pub outdated: BTreeSet<String>,
     /// Lines for the log. The caller removes them.
     #[serde(skip)]
     pub warnings: Vec<String>,
@@ -130,13 +134,19 @@ impl Columns {
         Layout::new(self.current.iter().map(|stored| stored.column.clone()).collect())
     }
 
-    /// Replaces the value's fields in a schema.
+    /// Replaces the value's fields in a schema, and adds the columns that identify the schemas of the values.
     pub fn schema(&self, earlier: &Schema) -> Schema {
         let others = earlier.fields.iter().filter(|field| !field.is_from_value());
-        Schema {
-            id: earlier.id,
-            fields: self.current.iter().map(|stored| &stored.field).chain(others).cloned().collect(),
+        let mut fields = Vec::from_iter(self.current.iter().map(|stored| &stored.field).chain(others).cloned());
+        let writers = &self.profile.writers;
+        if !writers.is_empty() && !earlier.has(id::SCHEMA_ID) {
+            fields.push(Field::primitive(id::SCHEMA_ID, SCHEMA_ID, Primitive::Int));
+            fields.push(Field::primitive(id::SCHEMA_NAME, SCHEMA_NAME, Primitive::String));
         }
+        if writers.has_guids() && !earlier.has(id::SCHEMA_GUID) {
+            fields.push(Field::primitive(id::SCHEMA_GUID, SCHEMA_GUID, Primitive::String));
+        }
+        Schema { id: earlier.id, fields }
     }
 
     pub fn hidden(&self) -> impl Iterator<Item = &Stored> {
@@ -211,11 +221,21 @@ impl Columns {
     }
 
     fn successor(&mut self, mut old: Option<Stored>, column: Column, cause: &str) -> Stored {
-        let kept = old.take_if(|old| old.column.kind.grows_to(&column.kind));
+        let is_outdated = self.outdated.remove(&column.field);
+        let kept = old.take_if(|old| !is_outdated && old.column.kind.grows_to(&column.kind));
         let field = self.number_field(&column, kept.as_ref().map(|kept| (&kept.column, &kept.field)));
         let has_values = old.is_some() || self.in_rest.as_ref().is_none_or(|fields| fields.contains(&column.field));
         let (misfits, cause) = match kept {
             Some(kept) => (kept.misfits, kept.cause),
+            None if self.has_rows && is_outdated => {
+                self.retired.extend(old);
+                self.warnings.push(format!(
+                    "the column `{}` gets values in older rows, because of {NEW_SCHEMA}. Queries of this column fail until the \
+                     lake has rewritten the table's files",
+                    column.name
+                ));
+                (BTreeMap::new(), Some(NEW_SCHEMA.to_owned()))
+            }
             None if self.has_rows && has_values => {
                 self.retired.extend(old);
                 self.warnings.push(widening_warning(&column, cause));

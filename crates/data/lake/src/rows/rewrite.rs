@@ -8,6 +8,7 @@ use parquet::errors::{ParquetError, Result};
 use parquet::file::reader::RowGroupReader;
 
 use super::column::{CELLS_MAX, Column, Cursor, Leaf, leaves};
+use super::completing;
 use super::erasure::RowId;
 use super::evolution::{Columns, Stored};
 use super::node::{Input, Node};
@@ -36,7 +37,7 @@ impl<'a> Source<'a> {
         Ok(Source { rows: reader.metadata().num_rows().try_into()?, chunks, reader })
     }
 
-    fn has(&self, stored: &Stored) -> bool {
+    pub fn has(&self, stored: &Stored) -> bool {
         leaves([&stored.field]).iter().any(|leaf| self.chunks.contains_key(&leaf.id))
     }
 
@@ -77,7 +78,7 @@ impl<'a> Source<'a> {
         self.cells(id::KEY_BYTES, Primitive::Binary, |cell| if let Cell::Bytes(it) = cell { Some(it) } else { None })
     }
 
-    fn integers(&self, id: i32, kind: Primitive) -> Result<Vec<Option<i64>>> {
+    pub fn integers(&self, id: i32, kind: Primitive) -> Result<Vec<Option<i64>>> {
         self.cells(id, kind, |cell| if let Cell::Integer(it) = cell { Some(it as i64) } else { None })
     }
 
@@ -131,6 +132,7 @@ impl<'a> Source<'a> {
             return Ok(filled);
         }
         let (mut rest, records) = (self.rest()?, self.records()?);
+        let completions = completing::completions(self, columns)?;
         for new in lacking {
             let (leaves, name) = (leaves([&new.field]), &new.column.field);
             let old = columns.retired.iter().find(|old| old.column.field == *name && self.has(old));
@@ -140,7 +142,9 @@ impl<'a> Source<'a> {
                 columns: leaves.iter().map(Column::new).collect(),
             };
             let cells_max = WIDENED_CELLS_MAX.saturating_sub(filled.values().map(Column::cells).sum());
+            let mut completed = completing::Field::read(self, columns, &completions, name)?;
             self.restore(old.unwrap_or(new), |row, value| {
+                let value = completed.take(row, &mut rest[row]).unwrap_or(value);
                 target.add(value, &mut rest[row], records[row]).ok_or_else(malformed)?;
                 target.check_size(cells_max)
             })?;

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use columns::outline::Label;
 use columns::{Cell, Layout, MILLIS, Profile, Reader};
 use formats::decoder::Part;
 use protocol::records::Header;
@@ -67,7 +68,7 @@ impl<'a> Shredder<'a> {
                 && let Ok(Some(key)) = self.key(row, profile)
             {
                 self.root.nodes.iter().for_each(|node| node.add_null(0, &mut self.group.columns));
-                self.add_others(row, Effect::Delete, Some(key), None, None);
+                self.add_others(row, Effect::Delete, Some(key), None, None, None);
             }
             if !changes.0.is_empty() || self.group.cells() >= CELLS_MAX || self.decoded_bytes >= DECODED_BYTES_MAX {
                 return index + 1;
@@ -105,7 +106,7 @@ impl<'a> Shredder<'a> {
             Some(Ok(parsed)) => parsed.effect,
             _ => row.value().map_or(Effect::Delete, |_| Effect::Put),
         };
-        let (rest, raw_value) = match parsed {
+        let (rest, raw_value, label) = match parsed {
             _ if !changes.0.is_empty() => return,
             _ if self.is_upsert && key.is_none() && effect != Effect::Truncate => {
                 return row.error = Some(NO_KEY.into());
@@ -113,15 +114,15 @@ impl<'a> Shredder<'a> {
             Some(Ok(parsed)) => {
                 self.decoded_bytes += if parsed.is_unwrapped { parsed.document.source(0).len() } else { 0 };
                 let input = Input { document: parsed.document, bytes: value.filter(|_| !parsed.is_unwrapped), record };
-                (input.document.excerpt(&self.root.add(&input, 0, 0, &mut self.group.columns)), None)
+                (input.document.excerpt(&self.root.add(&input, 0, 0, &mut self.group.columns)), None, parsed.label)
             }
             Some(Err(why)) if !self.has_raw_value || row.has_schema(Part::Value) => return row.error = Some(why),
             _ => {
                 self.root.nodes.iter().for_each(|node| node.add_null(0, &mut self.group.columns));
-                (None, row.value())
+                (None, row.value(), None)
             }
         };
-        self.add_others(row, effect, key, rest, raw_value);
+        self.add_others(row, effect, key, rest, raw_value, label.as_deref());
     }
 
     fn add_others(
@@ -131,6 +132,7 @@ impl<'a> Shredder<'a> {
         mut key: Option<Bytes>,
         mut rest: Option<String>,
         raw_value: Option<&Bytes>,
+        label: Option<&Label>,
     ) {
         let record = &row.record;
         let has_time = record.timestamp != -1 && MILLIS.contains(&record.timestamp);
@@ -152,11 +154,24 @@ impl<'a> Shredder<'a> {
                 id::REST => columns[0].push_bytes(rest.take().map(Bytes::from), 1, 0),
                 id::VALUE => columns[0].push_bytes(raw_value.cloned(), 1, 0),
                 id::ERROR => columns[0].push_bytes(row.error.as_ref().map(|why| why.to_string().into()), 1, 0),
+                id::SCHEMA_ID | id::SCHEMA_NAME | id::SCHEMA_GUID => match label.and_then(|it| label_cell(id, it)) {
+                    Some(cell) => columns[0].push(cell, None, 1, 0),
+                    None => columns[0].push_levels(0, 0),
+                },
                 id::HEADER_KEY => add_headers(&record.headers, columns),
                 id::HEADER_VALUE => {}
                 _ => columns[0].push_levels(0, 0),
             }
         }
+    }
+}
+
+fn label_cell(column_id: i32, label: &Label) -> Option<Cell<'_>> {
+    let number = || label.id.parse::<i32>().ok();
+    match column_id {
+        id::SCHEMA_ID => Some(Cell::Integer(number()?.into())),
+        id::SCHEMA_GUID => number().is_none().then(|| Cell::Text(label.id.as_str().into())),
+        _ => (!label.name.is_empty()).then(|| Cell::Text(label.name.as_str().into())),
     }
 }
 

@@ -1,3 +1,4 @@
+mod schemas;
 mod shuffled;
 
 use columns::property;
@@ -29,13 +30,16 @@ impl Files {
         table
     }
 
-    fn add(mut self, values: &[&str]) -> Files {
+    fn add(self, values: &[&str]) -> Files {
         let row = |(value, offset): (&&str, i64)| {
             let value = Some(Bytes::from(value.to_string())).filter(|value| !value.is_empty());
             let record = Record { offset, timestamp: -1, key: None, value, headers: Vec::new() };
             Row::new(0, 0, record)
         };
-        let mut rows = Vec::from_iter(values.iter().zip(0..).map(row));
+        self.add_rows(values.iter().zip(0..).map(row).collect())
+    }
+
+    fn add_rows(mut self, mut rows: Vec<Row>) -> Files {
         let converted = convert(&self.schema, &mut self.columns, &self.settings, !self.errors.is_empty(), &mut rows);
         assert_eq!(converted.consumed, rows.len());
         let mut file = FileWriter::new(&converted.schema).unwrap();

@@ -38,12 +38,12 @@ impl Decoders {
     }
 }
 
-fn accept(
-    decoded: Result<Decoded<String>, Unavailable>,
+fn accept<T>(
+    decoded: Result<Decoded<T>, Unavailable>,
     part: Part,
     record: &ConsumerRecord,
     rows: &mut Rows,
-) -> Result<Option<String>, Failure> {
+) -> Result<Option<T>, Failure> {
     let failed = |why| Failure::Failed(format!("{why}. With --schema-registry none, the table has the bytes instead"));
     match decoded.map_err(failed)? {
         Decoded::Value(text) => return Ok(Some(text)),
