@@ -12,7 +12,7 @@ const PROPERTIES_MAX: usize = 1000;
 const TITLE_CHARS_MAX: usize = 255;
 
 pub fn describe(schema: &JsonSchema, outline: &mut Outline) {
-    outline.label.name = title(&schema.text).unwrap_or_default();
+    outline.label.name = title(&schema.source.text).unwrap_or_default();
     let mut open = VecDeque::from([(outline.label.name.clone(), schema.alternatives([ROOT]))]);
     let mut properties_left = PROPERTIES_MAX;
     while let Some((path, mut ids)) = open.pop_front() {

@@ -68,7 +68,7 @@ fn nested(field: &FieldDescriptor, types: &mut Types) -> Option<Nested> {
 
 fn symbols(symbols: &EnumDescriptor) -> Vec<Member> {
     let members = symbols.values().map(|symbol| Member {
-        name: symbol.name().to_owned(),
+        name: declared(symbol.name()).to_owned(),
         identities: vec![symbol.number().to_string()],
         ..Member::default()
     });
