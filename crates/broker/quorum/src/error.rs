@@ -154,7 +154,9 @@ fn is_damage(error: &StorageError) -> bool {
 fn advice_for_log(error: &StorageError) -> &'static str {
     match error {
         error if is_damage(error) => REPLACE_NODE,
-        StorageError::Io { .. } | StorageError::Failing(_) | StorageError::File(_) => REPLACE_DISK,
+        StorageError::Io { .. } | StorageError::Failing(_) | StorageError::Truncating | StorageError::File(_) => {
+            REPLACE_DISK
+        }
         error if error.is_disk_full() => REPLACE_DISK,
         _ => "",
     }

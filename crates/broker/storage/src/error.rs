@@ -23,7 +23,7 @@ use crate::segment::SegmentError;
 ///
 /// - A **disk error** is `Io`, `File` or `Segment`: a call to the operating system failed, or a file has invalid contents. If the disk
 ///   [is full](StorageError::is_disk_full), a later attempt can succeed.
-/// - A **refusal** says that a log accepts no change now. `Failing` passes when the disk has space again, or when a truncation is complete.
+/// - A **refusal** says that a log accepts no change now. `Failing` passes when the disk has space again, and `Truncating` after the truncation.
 ///   `Offline` lasts until the broker restarts. `Closed` follows a deletion or a shutdown, and also occurs during a move.
 #[derive(Clone, Debug, Error)]
 pub enum StorageError {
@@ -86,6 +86,9 @@ pub enum StorageError {
     /// The journal rejects appends because the disk is full or failed.
     #[error("the log directory rejects appends: {0}")]
     Failing(Arc<str>),
+    /// A truncation of the log is running, or has failed.
+    #[error("the log is being truncated")]
+    Truncating,
     /// Acknowledged records are lost, and the operator has not accepted that yet. No record was changed.
     #[error(
         "{}: {lost_records}. No record was changed. To start without the lost records, run: \
@@ -131,18 +134,7 @@ fn shell_quoted(path: &Path) -> String {
     if text.chars().all(is_plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
 }
 
-const TRUNCATING: &str = "the log is being truncated";
-
 impl StorageError {
-    /// Returns the refusal of a log during its truncation.
-    pub(crate) fn truncating() -> StorageError {
-        StorageError::Failing(TRUNCATING.into())
-    }
-
-    pub(crate) fn is_truncating(&self) -> bool {
-        matches!(self, StorageError::Failing(reason) if &**reason == TRUNCATING)
-    }
-
     /// Wraps an I/O error with its path.
     pub(crate) fn io(path: &Path, source: io::Error) -> StorageError {
         StorageError::Io { path: path.to_owned(), source: Arc::new(source) }

@@ -331,7 +331,7 @@ pub async fn stop_within(
     // Run the shutdown in its own task: dropping the broker would also wait for the disk.
     match tokio::time::timeout(limit, tokio::spawn(stop)).await {
         Ok(Ok(stopped)) => stopped.map_err(|error| match error {
-            StorageError::Failing(_) => format!(
+            StorageError::Failing(_) | StorageError::Truncating => format!(
                 "{error}. No acknowledged record is lost: the broker replays the journal at the next start. For a clean stop, start the broker, \
                  delete topics or records, and stop it again"
             ),

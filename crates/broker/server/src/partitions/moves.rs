@@ -184,7 +184,8 @@ impl MoveError {
     fn is_retriable(&self) -> bool {
         match self {
             MoveError::Storage(error) | MoveError::Append(AppendError::Storage(error)) => {
-                error.is_disk_full() || matches!(error, StorageError::Failing(_) | StorageError::Closed)
+                error.is_disk_full()
+                    || matches!(error, StorageError::Failing(_) | StorageError::Truncating | StorageError::Closed)
             }
             MoveError::Change(_) => true,
             MoveError::Append(_) | MoveError::Refused(_) => false,

@@ -364,7 +364,7 @@ impl Log {
 
     fn check_not_truncating(&self) -> Result<(), StorageError> {
         if self.is_truncating() {
-            return Err(StorageError::truncating());
+            return Err(StorageError::Truncating);
         }
         Ok(())
     }

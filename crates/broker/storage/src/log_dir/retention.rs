@@ -53,7 +53,7 @@ impl LogDir {
                 // The log is moving to another directory, which continues its retention.
                 Err(error) if error.is_closed() => {}
                 // The truncation outdates the plan. The next run makes a new one.
-                Err(error) if error.is_truncating() => {}
+                Err(StorageError::Truncating) => {}
                 Err(error) => {
                     tracing::error!(log = %log.id(), %error, "cannot advance the log start offset for retention");
                     log.handle_disk_error(&error);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::ErrorCode;
-use storage::{AppendError, Log};
+use storage::{AppendError, Log, StorageError};
 
 use super::LocalReplica;
 use crate::log_dirs::directories::OpenDirectory;
@@ -139,43 +139,32 @@ fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bo
     saved.is_ok()
 }
 
-/// Repeats the truncations until they succeed or their leader epochs end.
-async fn truncate(node: &Node, leader: i32, truncations: Truncations) {
-    let mut has_warned = false;
-    loop {
-        let attempt = truncations.clone();
-        match quorum::spawn_blocking(move || execute(&attempt)).await {
-            Ok(Ok(())) => break,
-            Ok(Err(AppendError::Storage(error))) if error.is_damaged_batch() => {
-                tracing::warn!(%error, "a truncation waits for a repair. Without one, the follower copies its log again");
-                return truncate_separately(node, leader, truncations).await;
-            }
-            Ok(Err(error)) if !std::mem::replace(&mut has_warned, true) => {
-                tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
-            }
-            _ => {}
-        }
-        tokio::time::sleep(RETRY).await;
-    }
-    truncations.iter().for_each(|(replica, truncation)| replica.truncated(truncation.leader_epoch));
-}
-
-/// Repeats each truncation alone, so that a damaged log delays no other.
-async fn truncate_separately(node: &Node, leader: i32, mut truncations: Truncations) {
+/// Repeats the truncations until they succeed or their leader epochs end. Each retry has one log, so that a damaged log delays no other.
+async fn truncate(node: &Node, leader: i32, mut truncations: Truncations) {
+    let Err(error) = attempt(truncations.clone(), execute).await else { return };
+    tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
     for retries in 0.. {
         for (replica, truncation) in std::mem::take(&mut truncations) {
-            let may_discard = retries >= REPAIR_RETRIES && can_copy_again(node, leader, &replica).await;
-            let follower = Arc::clone(&replica);
-            let attempt = move || truncate_or_discard(&follower, truncation, may_discard);
-            let Ok(Err(error)) = quorum::spawn_blocking(attempt).await else { continue };
-            if retries == REPAIR_RETRIES {
-                tracing::error!(
-                    %error,
-                    "the follower keeps its damaged log until min.insync.replicas other replicas are in sync, and the leader has \
-                     all records. Start all brokers, or add a replica with `yeoul reassign-partitions`. See `yeoul scrub --status`"
-                );
+            let alone = vec![(Arc::clone(&replica), truncation)];
+            let mut result = attempt(alone.clone(), execute).await;
+            if let Err(AppendError::Storage(error)) = &result
+                && error.is_damaged_batch()
+            {
+                if replica.is_electable() {
+                    replica.withdraw();
+                }
+                if retries >= REPAIR_RETRIES && can_copy_again(node, leader, &replica).await {
+                    let (log, directory) = (replica.log(), replica.directory());
+                    result = attempt(alone, move |_| discard(&log, &directory, truncation.leader_epoch)).await;
+                } else if retries == REPAIR_RETRIES {
+                    tracing::error!(
+                        %error,
+                        "the follower keeps its damaged log until min.insync.replicas other replicas are in sync, and the leader has \
+                         all records. Start all brokers, or add a replica with `yeoul reassign-partitions`. See `yeoul scrub --status`"
+                    );
+                }
             }
-            truncations.push((replica, truncation));
+            truncations.extend(result.is_err().then_some((replica, truncation)));
         }
         if truncations.is_empty() {
             return;
@@ -184,36 +173,28 @@ async fn truncate_separately(node: &Node, leader: i32, mut truncations: Truncati
     }
 }
 
-/// A witness has no history to copy.
-async fn can_copy_again(node: &Node, leader: i32, replica: &LocalReplica) -> bool {
-    let follows_witness = node.quorum.image().image.cluster.witness() == Some(leader);
-    !follows_witness && !replica.is_electable() && verify_leader(node, leader, replica).await.is_ok()
+/// Runs `cut` on a thread that can block. If it succeeds, the followers fetch again.
+async fn attempt(
+    truncations: Truncations,
+    cut: impl FnOnce(&Truncations) -> Result<(), AppendError> + Send + 'static,
+) -> Result<(), AppendError> {
+    let done = quorum::spawn_blocking(move || cut(&truncations).map(|()| truncations)).await;
+    for (replica, truncation) in done.map_err(|_| StorageError::Closed)?? {
+        replica.truncated(truncation.leader_epoch);
+    }
+    Ok(())
 }
 
-/// No replica can repair a batch that only this follower has. Blocks on disk I/O.
-fn truncate_or_discard(
-    replica: &Arc<LocalReplica>,
-    truncation: Truncation,
-    may_discard: bool,
-) -> Result<(), AppendError> {
-    match execute(&vec![(Arc::clone(replica), truncation)]) {
-        Err(AppendError::Storage(error)) if error.is_damaged_batch() && replica.is_electable() => {
-            replica.withdraw();
-            return Err(error.into());
-        }
-        Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
-            let directory = replica.directory();
-            let _truncating = directory.truncating.lock();
-            discard(&replica.log(), &directory, truncation.leader_epoch)?;
-        }
-        truncated => truncated?,
-    }
-    replica.truncated(truncation.leader_epoch);
-    Ok(())
+/// A witness has no history to copy. The metadata can change during the check of the leader.
+async fn can_copy_again(node: &Node, leader: i32, replica: &LocalReplica) -> bool {
+    let follows_witness = node.quorum.image().image.cluster.witness() == Some(leader);
+    let has_source = !follows_witness && !replica.is_electable() && verify_leader(node, leader, replica).await.is_ok();
+    has_source && !replica.is_electable()
 }
 
 /// Sets the records aside, so that the follower starts like a new replica. It must not be electable. Blocks on disk I/O.
 fn discard(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Result<(), AppendError> {
+    let _truncating = directory.truncating.lock();
     let saved = directory.dir.save_before_new_copy(log)?;
     tracing::warn!(
         partition = %log.id(), dir = %saved.unwrap_or_default().display(),
@@ -281,11 +262,12 @@ pub(crate) fn complete(
     node_id: i32,
 ) -> Result<(), AppendError> {
     if log.fence_truncations(known.leader_epoch) {
-        let _truncating = directory.truncating.lock();
+        let truncating = directory.truncating.lock();
         let may_discard = !known.has_committed_records(node_id) && known.brokers_in_sync().next().is_some();
         // This removes no further records.
         match log.truncate(i64::MAX, known.leader_epoch) {
             Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
+                drop(truncating);
                 discard(log, directory, known.leader_epoch)?;
             }
             truncated => truncated?,
