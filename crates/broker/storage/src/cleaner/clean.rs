@@ -18,7 +18,7 @@ use super::output::Output;
 use super::transactions::CleanedTransactions;
 use super::{CleanError, CleanerSettings};
 use crate::files::names;
-use crate::log::{INFLATED_BYTES_MAX, Inactive, Log};
+use crate::log::{INFLATED_BYTES_MAX, Inactive, Log, Scan};
 use crate::log_dir::LogDir;
 use crate::segment::{Segment, SegmentError};
 use crate::{StorageError, TopicIdPartition};
@@ -101,10 +101,14 @@ impl Cleaning<'_> {
     pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
         self.prepare()?;
         let (mut skipped, mut unreadable) = (self.damaged()?, None);
+        let mut suspects = BTreeSet::new();
         loop {
             match self.run_without(&skipped) {
-                Err(CleanError::Unreadable { segment, offset, source }) if skipped.insert(segment) => {
-                    UnreadableBatches::add(&mut unreadable, offset, &source);
+                Err(CleanError::Unreadable { segment, offset, source }) if suspects.insert(segment) => {
+                    if self.confirm_damage(segment)? {
+                        skipped.insert(segment);
+                        UnreadableBatches::add(&mut unreadable, offset, &source);
+                    }
                     self.log.suspect(segment);
                 }
                 Err(error @ CleanError::IncompleteIndex(_)) => {
@@ -116,6 +120,18 @@ impl Cleaning<'_> {
                 }
             }
         }
+    }
+
+    /// Scans a segment. The cleaned offset passes a skipped segment, and only the repair of a hole lowers it again. Without a hole, a later
+    /// cleaning would remove the tombstones of that segment, and keep their values.
+    fn confirm_damage(&self, base_offset: i64) -> Result<bool, CleanError> {
+        let segment = self.log.segment_holding(base_offset).ok_or(CleanError::Canceled)?;
+        let mut scan = Scan::new(self.log, Arc::clone(&segment));
+        while let bytes @ 1.. = scan.step()? {
+            (self.pace)(bytes as usize)?;
+        }
+        let found = segment.findings().filter(|found| found.is_complete).ok_or(CleanError::Canceled)?;
+        Ok(found.holes.iter().any(|hole| !hole.positions.is_empty()))
     }
 
     /// A new segment would turn the missing end of a file into a gap, and its other holes would count as repaired.

@@ -75,7 +75,8 @@ fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
         let damaged = read(&disk, FIRST);
         assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
         fill(&running, 100..200);
-        assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
+        assert_eq!(running.clean_all().len(), 1);
+        assert_eq!(running.log.holes().pop(), Some(5..6));
         let bytes = log_bytes(&disk);
         assert_eq!(read(&disk, FIRST), damaged);
         assert!(!holds(&bytes, b"value-0030") && !holds(&bytes, b"value-0100"));
