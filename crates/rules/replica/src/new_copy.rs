@@ -16,13 +16,16 @@ pub struct Gap {
     pub newest_record_age_ms: Option<i64>,
     /// `delete.retention.ms` of the topic.
     pub delete_retention_ms: i64,
+    /// `message.timestamp.after.max.ms` of the topic. A record can be older than its timestamp by this time.
+    pub timestamp_after_max_ms: i64,
 }
 
 impl Gap {
     /// A missing tombstone or marker is younger than the follower's newest record, and has stayed for `delete.retention.ms`. Half of that
-    /// time is a margin for wrong clocks.
+    /// time is the least margin for wrong clocks.
     fn can_hide_deletion(&self) -> bool {
-        self.newest_record_age_ms.is_none_or(|age_ms| age_ms.saturating_abs() >= self.delete_retention_ms / 2)
+        let margin_ms = self.timestamp_after_max_ms.max(self.delete_retention_ms / 2);
+        self.newest_record_age_ms.is_none_or(|age_ms| age_ms.saturating_abs() >= self.delete_retention_ms - margin_ms)
     }
 }
 

@@ -424,6 +424,7 @@ impl LocalReplica {
         log.misses_compacted_records(records).then(|| Gap {
             newest_record_age_ms: log.newest_timestamp().map(|at_ms| self.shared.clock.now_ms().saturating_sub(at_ms)),
             delete_retention_ms: log.config().compaction.delete_retention_ms,
+            timestamp_after_max_ms: log.config().timestamp_after_max_ms,
         })
     }
 

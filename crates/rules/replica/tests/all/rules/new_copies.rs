@@ -73,7 +73,7 @@ fn a_leader_with_a_hole_tries_to_hand_over_once_in_ten_minutes() {
 const RECORDS: FetchAnswer = FetchAnswer::Records { empty: false, high_watermark: 20, log_start: 0 };
 const APPEND: Effect = Effect::AppendFetched { leader_epoch: 5 };
 const START_ANEW: Effect = Effect::StartAnew { offset: 0, leader_epoch: 5 };
-const OLD: Gap = Gap { newest_record_age_ms: Some(500), delete_retention_ms: 1_000 };
+const OLD: Gap = Gap { newest_record_age_ms: Some(500), delete_retention_ms: 1_000, timestamp_after_max_ms: 100 };
 
 fn out_of_sync() -> Replica {
     let mut follower = follower();
@@ -93,6 +93,14 @@ fn a_gap_causes_a_new_copy_unless_the_newest_record_is_recent() {
         [(Some(499), APPEND), (Some(500), START_ANEW), (Some(-500), START_ANEW), (None, START_ANEW)]
     {
         assert_eq!(meets(&mut out_of_sync(), now(1, 10), RECORDS, Gap { newest_record_age_ms, ..OLD }), effect);
+    }
+}
+
+#[test]
+fn a_recent_timestamp_excuses_no_gap_if_it_can_have_been_far_in_the_future() {
+    for (timestamp_after_max_ms, effect) in [(899, APPEND), (900, START_ANEW), (i64::MAX, START_ANEW)] {
+        let gap = Gap { newest_record_age_ms: Some(100), timestamp_after_max_ms, ..OLD };
+        assert_eq!(meets(&mut out_of_sync(), now(1, 10), RECORDS, gap), effect);
     }
 }
 
