@@ -44,8 +44,15 @@ pub(crate) fn truncation_offset(leader: EpochEnd, local: Option<EpochEnd>, log_e
 mod tests {
     use super::*;
 
-    const LOG: LogOffsets =
-        LogOffsets { start: 2, end: 9, flushed: 9, latest_epoch: Some(5), first_batch: None, tier: None };
+    const LOG: LogOffsets = LogOffsets {
+        start: 2,
+        end: 9,
+        flushed: 9,
+        latest_epoch: Some(5),
+        deleted_epoch: None,
+        first_batch: None,
+        tier: None,
+    };
 
     fn position(offset: i64, last_fetched_epoch: i32) -> FetchPosition {
         FetchPosition { leader_epoch: 5, offset, last_fetched_epoch: Some(last_fetched_epoch), log_start: 0 }

@@ -92,18 +92,23 @@ impl Follower {
             self.step = Step::Flushing;
             return None;
         }
-        let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, log.latest_epoch);
+        let (leader_epoch, last_fetched_epoch) = (self.leader_epoch, self.last_epoch(log));
         let offset = if self.probes_since_ms.is_some() || self.doubts_start(log) { OFFSET_MAX } else { log.end };
         let position = FetchPosition { leader_epoch, offset, last_fetched_epoch, log_start: log.start };
         self.step = Step::Fetching(position);
         Some(Effect::Fetch { leader: self.leader, position, backoff })
     }
 
+    /// No batch confirms a deleted epoch, and the leader would reject one that damage has raised above its own.
+    fn last_epoch(&self, log: &LogOffsets) -> Option<i32> {
+        log.latest_epoch.or(log.deleted_epoch.filter(|epoch| *epoch <= self.leader_epoch))
+    }
+
     /// Whether the follower must fetch beyond the end of any log, to learn where the leader's log starts. Any valid fetch could bring it
     /// into the ISR without the leader's first records.
     fn doubts_start(&self, log: &LogOffsets) -> bool {
         !self.knows_start
-            && log.latest_epoch.is_none()
+            && self.last_epoch(log).is_none()
             && log.is_empty()
             && log.start > log.tier.map_or(0, |tier| tier.end)
     }
@@ -168,7 +173,7 @@ impl Follower {
 
     fn diverged(&mut self, log: &LogOffsets, leader: EpochEnd, local: Option<EpochEnd>) -> Option<Effect> {
         let offset = divergence::truncation_offset(leader, local, log.end);
-        let changes_log = offset < log.end || log.latest_epoch.is_some_and(|latest| latest > leader.epoch);
+        let changes_log = offset < log.end || self.last_epoch(log) > Some(leader.epoch);
         // A leader that contradicts itself must not keep the disk busy.
         if changes_log { Some(self.truncate(log, offset)) } else { self.continue_fetching(log, true) }
     }
@@ -201,7 +206,8 @@ impl Follower {
     }
 
     fn truncate(&mut self, log: &LogOffsets, offset: i64) -> Effect {
-        if offset < log.start {
+        // A truncation would keep the epoch of deleted records that the leader never had.
+        if offset < log.start || log.deleted_epoch.is_some() {
             return self.start_again_at(log.restart_offset(offset));
         }
         self.step = Step::Truncating;

@@ -13,6 +13,8 @@ pub struct LogOffsets {
     pub flushed: i64,
     /// The newest leader epoch in the log. `None` if the log has no epoch.
     pub latest_epoch: Option<i32>,
+    /// The leader epoch of the last deleted record, if the log has no other epoch. `None` after it has started again.
+    pub deleted_epoch: Option<i32>,
     /// The start of the oldest leader epoch in the log of a witness. `None` on a broker.
     pub first_batch: Option<FirstBatch>,
     /// `None` without a tier. The log of a leader continues the tier. A witness knows [only its start](TierRange::for_witness).

@@ -27,8 +27,8 @@ impl LogOffsets {
         self.first_batch.filter(|first| first.offset > self.start)
     }
 
-    /// Rule 9: answers an empty follower that has deleted the first batch, and asks where to start. The log start offset would make it
-    /// wait for the history. It takes all later records instead, because no leader epoch shows that it has deleted the same ones.
+    /// Rule 9: answers an empty follower that has skipped the first batch, and asks where to start. The log start offset would make it
+    /// wait for the history. It takes all later records instead, because no leader epoch shows that it has skipped the same ones.
     pub(crate) fn start_of_empty_follower(&self, position: &FetchPosition) -> Option<EpochEnd> {
         let asks_for_start = position.last_fetched_epoch.is_none() && position.offset == OFFSET_MAX;
         let first = self.after_history().filter(|first| asks_for_start && position.log_start > first.offset)?;
@@ -38,7 +38,7 @@ impl LogOffsets {
     /// Rule 7: a witness can neither send nor compare the history. Any other answer would make the follower delete or skip records.
     pub(crate) fn check_can_serve(&self, position: &FetchPosition) -> Result<(), ErrorCode> {
         let FetchPosition { offset, last_fetched_epoch, log_start, .. } = *position;
-        // After a restart, a log that has deleted all its records has no epoch. It needs no history either.
+        // A log that has started again at its leader's log start offset has no epoch. It needs no history either.
         let has = |first: FirstBatch| {
             offset > first.offset && last_fetched_epoch.map_or(offset == log_start, |epoch| epoch >= first.epoch)
         };

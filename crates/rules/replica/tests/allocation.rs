@@ -9,7 +9,15 @@ static MEMORY: PeakAlloc = PeakAlloc;
 fn now(uptime_ms: i64) -> Now {
     Now {
         uptime_ms,
-        log: LogOffsets { start: 0, end: 10, flushed: 10, latest_epoch: None, first_batch: None, tier: None },
+        log: LogOffsets {
+            start: 0,
+            end: 10,
+            flushed: 10,
+            latest_epoch: None,
+            deleted_epoch: None,
+            first_batch: None,
+            tier: None,
+        },
     }
 }
 

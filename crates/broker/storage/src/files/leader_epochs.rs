@@ -24,6 +24,8 @@ pub struct EpochStart {
 pub struct LeaderEpochs {
     // Most partitions have one or two epochs.
     starts: Vec<EpochStart>,
+    /// The epoch and the offset of the record before the log start offset.
+    pub(crate) last_deleted: Option<EpochStart>,
 }
 
 impl LeaderEpochs {
@@ -46,6 +48,11 @@ impl LeaderEpochs {
     /// Returns the newest epoch.
     pub fn latest(&self) -> Option<EpochStart> {
         self.starts.last().copied()
+    }
+
+    /// Returns a list that begins at the last deleted record. A start moves it to the log start offset again, also in Apache Kafka.
+    pub(crate) fn with_last_deleted(&self) -> LeaderEpochs {
+        LeaderEpochs::from_entries(self.last_deleted.iter().chain(&self.starts).copied().collect())
     }
 
     /// Returns the oldest and the newest epoch.
@@ -117,6 +124,8 @@ impl LeaderEpochs {
 
     /// Moves the start of the oldest epoch to the new log start offset, and removes older epochs. Returns whether this changed the list.
     pub(crate) fn truncate_from_start(&mut self, start_offset: i64) -> bool {
+        let last = start_offset - 1;
+        self.last_deleted = self.epoch_at(last).map(|epoch| EpochStart { epoch, start_offset: last });
         let removed = self.starts.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(last_removed) = removed.checked_sub(1) else { return false };
         if last_removed == 0 && self.starts[0].start_offset == start_offset {
@@ -166,7 +175,7 @@ mod tests {
 
     fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
         let entry = |&(epoch, start_offset): &(i32, i64)| EpochStart { epoch, start_offset };
-        LeaderEpochs { starts: entries.iter().map(entry).collect() }
+        LeaderEpochs { starts: entries.iter().map(entry).collect(), last_deleted: None }
     }
 
     #[test]
@@ -246,9 +255,10 @@ mod tests {
         assert!(!known.truncate_from_start(9));
         assert!(!known.truncate_from_start(10));
         assert!(known.truncate_from_start(15));
-        assert_eq!(known, epochs(&[(2, 15), (4, 20)]));
+        assert_eq!(known.starts, epochs(&[(2, 15), (4, 20)]).starts);
         assert!(known.truncate_from_start(20));
-        assert_eq!(known, epochs(&[(4, 20)]));
+        assert_eq!(known.starts, epochs(&[(4, 20)]).starts);
+        assert_eq!(known.with_last_deleted(), epochs(&[(2, 19), (4, 20)]));
         assert_eq!([19, 20, 500].map(|offset| known.epoch_at(offset)), [None, Some(4), Some(4)]);
     }
 }

@@ -186,13 +186,16 @@ impl Log {
         Ok(())
     }
 
+    /// Replaces the leader epoch file if it is outdated. It is on disk when this returns.
     fn flush_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
-        if self.epochs.read().ends() == state.stored_epochs { Ok(()) } else { self.store_epochs(state) }
-    }
-
-    /// Replaces the leader epoch file. It is on disk when this returns.
-    fn store_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
-        let epochs = self.epochs.read().clone();
+        let mut epochs = self.epochs.read().clone();
+        let has_committed_record = self.status.has_role() && self.high_watermark() > self.log_start_offset();
+        if !has_committed_record {
+            epochs = epochs.with_last_deleted();
+        }
+        if epochs.ends() == state.stored_epochs {
+            return Ok(());
+        }
         let path = self.partition_dir.path.join(leader_epochs::NAME);
         leader_epochs::store(&*self.partition_dir.disk, &path, &epochs)?;
         state.stored_epochs = epochs.ends();

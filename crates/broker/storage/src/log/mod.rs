@@ -256,6 +256,12 @@ impl Log {
         self.epochs.read().latest().map(|latest| latest.epoch)
     }
 
+    /// Returns the leader epoch of the record before the log start offset. A log that has deleted this record knows it at least until it
+    /// commits another one.
+    pub fn last_deleted_epoch(&self) -> Option<i32> {
+        self.epochs.read().last_deleted.map(|last| last.epoch)
+    }
+
     /// Returns the start of each leader epoch, ascending.
     pub fn epochs(&self) -> Vec<EpochStart> {
         self.epochs.read().entries().to_vec()

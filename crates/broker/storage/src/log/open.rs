@@ -466,8 +466,8 @@ impl Log {
             None => ActiveFacts::starting_at(end, context.host.clock.now_ms(), jitter_seed),
         };
         let mut epochs = loaded.epochs;
-        epochs.truncate_from_end(end);
         epochs.truncate_from_start(log_start);
+        epochs.truncate_from_end(end);
         let offsets = LogOffsets::new(log_start, if loaded.finished { end } else { recovery_point }, end);
         let aborted = RecentlyAborted::default();
         let writer = Writer {

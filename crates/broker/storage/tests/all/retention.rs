@@ -362,6 +362,35 @@ fn the_first_epoch_starts_at_the_log_start_offset() {
 }
 
 #[sim::test]
+fn an_empty_log_keeps_the_epoch_of_its_last_deleted_record_until_it_starts_again() {
+    for (checkpoints, closes) in [(false, false), (true, false), (true, true)] {
+        let mut machine = Machine::new();
+        let (mut dir, mut log) = machine.start(small_segments());
+        append(&log, timed(NOW_MS));
+        log.become_leader(4).unwrap();
+        delete(&dir, &log, 1).unwrap();
+        for (seed, expected) in [(7, Some(3)), (8, Some(3)), (9, None)] {
+            if expected.is_none() {
+                log.restart_at(1, 5).unwrap();
+            }
+            if checkpoints {
+                dir.checkpoint().unwrap();
+            }
+            if closes {
+                dir.close().unwrap();
+            }
+            machine.disk.lose_power(&SeededRandom::new(seed));
+            drop((dir, log));
+            dir = open(&machine.disk, seed).unwrap().0;
+            log = dir.logs().remove(0);
+            log.become_follower(5).unwrap();
+            log.truncate(1, 5).unwrap();
+            assert_eq!((log.latest_epoch(), log.last_deleted_epoch()), (None, expected), "{checkpoints}, {closes}");
+        }
+    }
+}
+
+#[sim::test]
 fn an_old_batch_survives_a_crash_although_it_exceeds_the_current_limits() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());

@@ -258,7 +258,9 @@ impl LocalReplica {
         let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
         let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
         let first_batch = first_epoch.map(|first| FirstBatch { offset: first.start_offset, epoch: first.epoch });
-        let log = LogOffsets { start, end, flushed, latest_epoch: log.latest_epoch(), first_batch, tier: state.tier };
+        let latest_epoch = log.latest_epoch();
+        let deleted_epoch = latest_epoch.map_or_else(|| log.last_deleted_epoch(), |_| None);
+        let log = LogOffsets { start, end, flushed, latest_epoch, deleted_epoch, first_batch, tier: state.tier };
         Now { uptime_ms: self.shared.clock.uptime_ms(), log }
     }
 

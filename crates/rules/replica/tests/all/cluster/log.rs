@@ -19,8 +19,7 @@ pub struct Log {
     pub high_watermark: i64,
     /// The log rejects changes of older leader epochs.
     pub leader_epoch: i32,
-    /// Whether the log has started again below records that it had deleted.
-    pub has_lowered_start: bool,
+    last_deleted_epoch: Option<i32>,
 }
 
 impl Log {
@@ -32,7 +31,7 @@ impl Log {
             epochs: Vec::new(),
             high_watermark: 0,
             leader_epoch: -1,
-            has_lowered_start: false,
+            last_deleted_epoch: None,
         }
     }
 
@@ -47,6 +46,7 @@ impl Log {
             end: self.end(),
             flushed: self.flushed,
             latest_epoch,
+            deleted_epoch: self.last_deleted_epoch.filter(|_| latest_epoch.is_none()),
             first_batch: None,
             tier: None,
         }
@@ -114,18 +114,13 @@ impl Log {
 
     pub fn start_again_at(&mut self, offset: i64) {
         let leader_epoch = self.leader_epoch;
-        let has_lowered_start = self.has_lowered_start || offset < self.start;
-        *self = Log {
-            start: offset,
-            flushed: offset,
-            high_watermark: offset,
-            leader_epoch,
-            has_lowered_start,
-            ..Log::new()
-        };
+        *self = Log { start: offset, flushed: offset, high_watermark: offset, leader_epoch, ..Log::new() };
     }
 
     pub fn raise_start(&mut self, offset: i64) {
+        if offset > self.start {
+            self.last_deleted_epoch = self.get(offset - 1).map(|record| record.epoch);
+        }
         self.records.drain(..(offset - self.start) as usize);
         self.start = offset;
         self.flushed = self.flushed.max(offset);

@@ -52,15 +52,7 @@ impl World {
             self.produce_without(&[absent], 6);
             self.history.has_acknowledged_after(newest)
         });
-        assert!(commits || self.has_interrupted_copy(), "writes stop without node {absent}:\n{self}");
-    }
-
-    /// A known bug: a broker copies the records again that it alone had deleted, and its leader fails before the copy reaches the witness.
-    pub fn has_interrupted_copy(&self) -> bool {
-        let Some(first) = self.nodes[W].log.first_batch() else { return false };
-        let is_copying =
-            |broker: usize| self.nodes[broker].log.has_lowered_start && self.nodes[broker].log.end() <= first.offset;
-        self.isr() == [W] && [A, B].into_iter().any(is_copying)
+        assert!(commits, "writes stop without node {absent}:\n{self}");
     }
 
     fn settle_without(&mut self, absent: &[usize]) {
@@ -209,7 +201,6 @@ fn a_leader_that_fails_right_after_it_has_deleted_all_records_returns_through_th
     world.commit_without(B);
 }
 
-/// Rule 9
 #[test]
 fn a_broker_that_alone_has_deleted_all_records_follows_the_witness_without_being_eligible() {
     let mut world = with_history(None);
@@ -218,5 +209,52 @@ fn a_broker_that_alone_has_deleted_all_records_follows_the_witness_without_being
     world.commit_without(A);
     world.kill(B, true);
     world.commit_without(B);
+    world.heal();
+}
+
+#[test]
+fn a_broker_does_not_copy_the_records_again_that_it_alone_has_deleted() {
+    for seconds in 0..8 {
+        let mut world = with_history(None);
+        world.apply(Event::DeleteRecords(A));
+        world.kill(A, false);
+        world.commit_without(A);
+        (0..seconds).for_each(|_| world.heal_step(&[]));
+        world.kill(B, true);
+        world.commit_without(B);
+        world.heal();
+    }
+}
+
+#[test]
+fn a_broker_skips_no_new_records_at_the_offsets_that_it_has_deleted_before_an_unclean_election() {
+    for loses_witness in [false, true] {
+        let mut world = with_history(None);
+        world.apply(Event::DeleteRecords(A));
+        world.kill(A, false);
+        world.kill(B, true);
+        world.settle_without(&[A]);
+        world.apply(Event::ElectUncleanly(B));
+        world.commit_without(A);
+        world.settle_without(&[A]);
+        world.kill(W, loses_witness);
+        world.settle_without(&[A]);
+        world.kill(B, false);
+        world.settle_without(&[B]);
+        world.heal();
+    }
+}
+
+/// Rule 9
+#[test]
+fn a_broker_that_has_skipped_deleted_records_follows_a_witness_that_still_has_them() {
+    let mut world = witnessing(None);
+    world.apply(Event::DeleteRecords(A));
+    assert!((0..9).any(|_| {
+        world.heal_step(&[W]);
+        world.nodes[B].log.offsets().start > 0
+    }));
+    world.kill(A, true);
+    world.commit_without(A);
     world.heal();
 }

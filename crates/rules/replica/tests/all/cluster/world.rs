@@ -266,8 +266,7 @@ impl World {
 
     /// A cluster with a witness must survive one lost disk. After more, the witness still gets time to pass its records on.
     fn needs_unclean_election(&self, round: usize) -> bool {
-        let is_beyond_witness =
-            || (self.disks_lost > 1 || self.history.lost_records() || self.has_interrupted_copy()) && round > 20;
+        let is_beyond_witness = || (self.disks_lost > 1 || self.history.lost_records()) && round > 20;
         self.controller.has_no_candidate() && (self.controller.partition.witness.is_none() || is_beyond_witness())
     }
 

@@ -21,7 +21,7 @@ fn now(uptime_ms: i64, end: i64) -> Now {
 }
 
 fn log(start: i64, end: i64, flushed: i64) -> LogOffsets {
-    LogOffsets { start, end, flushed, latest_epoch: Some(5), first_batch: None, tier: None }
+    LogOffsets { start, end, flushed, latest_epoch: Some(5), deleted_epoch: None, first_batch: None, tier: None }
 }
 
 fn broker(id: i32) -> Broker {
