@@ -523,6 +523,9 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
+        if known.leader == self.node_id && !self.is_witness() {
+            log.extend_first_epoch()?;
+        }
         // The witness is not among these replicas. Its records begin after those that all brokers have.
         log.set_all_in_sync(known.replicas.iter().all(|id| known.isr.contains(id)));
         let role = Role::of(&committed.image, (topic.id, number), known, settings, &self.config.load());

@@ -254,16 +254,15 @@ impl Cleaning<'_> {
         end_offset: i64,
         reader: &mut SegmentReader,
     ) -> Result<Rewritten, CleanError> {
-        let producers = self.log.last_records();
+        let (producers, epochs) = (self.log.last_records(), self.log.epochs());
         let round = CleaningRound {
             now_ms: self.now_ms,
             delete_retention_ms: self.log.config().compaction.delete_retention_ms,
             end_offset,
             keeps_deletions: self.keeps_deletions,
-            keeps_epoch_starts: self.log.latest_epoch() > Some(0),
         };
         self.log.remove_snapshots_with_transactions(end_offset)?;
-        let mut filter = Filter::new(map, &producers, self.transactions(i64::MIN)?, round);
+        let mut filter = Filter::new(map, &producers, &epochs, self.transactions(i64::MIN)?, round);
         let mut rewritten = Rewritten::default();
         let is_skipped = |(segment, _): &Inactive| skipped.contains(&segment.base_offset());
         for (number, segments) in segments.split(is_skipped).enumerate() {

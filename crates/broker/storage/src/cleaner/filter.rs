@@ -9,6 +9,7 @@ use protocol::records::{
 
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
+use crate::files::leader_epochs::EpochStart;
 use crate::files::transaction_index::AbortedTransaction;
 use crate::log::INFLATED_BYTES_MAX;
 use crate::producers::LastRecord;
@@ -24,8 +25,6 @@ pub(super) struct CleaningRound {
     pub(super) end_offset: i64,
     /// Whether another replica or a copy may still need the tombstones and markers.
     pub(super) keeps_deletions: bool,
-    /// Whether the log has a leader epoch above 0. No record can diverge before epoch 0, so any of its batches can stand for its start.
-    pub(super) keeps_epoch_starts: bool,
 }
 
 impl CleaningRound {
@@ -56,6 +55,7 @@ pub(super) struct Filter<'a> {
     map: &'a OffsetMap,
     /// The last records of the producers, whose batches must be kept.
     producers: &'a HashMap<i64, LastRecord>,
+    epochs: &'a [EpochStart],
     round: CleaningRound,
     transactions: CleanedTransactions,
     kept: KeptRecords,
@@ -76,11 +76,12 @@ impl<'a> Filter<'a> {
     pub(super) fn new(
         map: &'a OffsetMap,
         producers: &'a HashMap<i64, LastRecord>,
+        epochs: &'a [EpochStart],
         transactions: CleanedTransactions,
         round: CleaningRound,
     ) -> Filter<'a> {
         let kept = KeptRecords::default();
-        Filter { map, producers, round, transactions, kept, leader_epoch: NO_LEADER_EPOCH }
+        Filter { map, producers, epochs, round, transactions, kept, leader_epoch: NO_LEADER_EPOCH }
     }
 
     /// Keeps all tombstones and markers from now on. Unreadable batches are kept, and their records would become visible again.
@@ -128,13 +129,19 @@ impl<'a> Filter<'a> {
     }
 
     fn without_records(&self, header: &BatchHeader) -> Outcome {
-        let begins_epoch = header.partition_leader_epoch > self.leader_epoch;
         match (self.must_keep_header(header), header.records_count) {
-            (false, _) if begins_epoch && self.round.keeps_epoch_starts => epoch_start(header),
+            (false, _) if self.bounds_epoch(header) => placeholder(header),
             (false, _) => Outcome::Removed,
             (true, 0) => Outcome::Unchanged,
             (true, _) => Outcome::Changed(empty_batch(header)),
         }
+    }
+
+    /// Returns whether a batch is the first or the last of its leader epoch. No record can diverge before epoch 0.
+    fn bounds_epoch(&self, header: &BatchHeader) -> bool {
+        let is_first = header.partition_leader_epoch > self.leader_epoch;
+        let is_last = self.epochs.binary_search_by_key(&header.next_offset(), |next| next.start_offset).is_ok();
+        (is_first || is_last) && self.epochs.last().is_some_and(|latest| latest.epoch > 0)
     }
 
     /// Returns whether at least the header must be kept. It can contain the last sequence number or epoch of a producer, or mark the end of
@@ -204,9 +211,9 @@ pub(crate) fn is_placeholder(header: &BatchHeader) -> bool {
     header.records_count == 0 && !header.has_producer_id()
 }
 
-/// Keeps the place of a leader epoch's first batch, because a copy of the log learns the epochs only from its batches. Drops the producer,
+/// Keeps the place of a batch, because a copy of the log learns the leader epochs only from its batches. Drops the producer,
 /// whose state and transaction marker would otherwise stay for ever.
-fn epoch_start(header: &BatchHeader) -> Outcome {
+fn placeholder(header: &BatchHeader) -> Outcome {
     if is_placeholder(header) {
         return Outcome::Unchanged;
     }

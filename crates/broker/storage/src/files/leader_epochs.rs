@@ -115,6 +115,13 @@ impl LeaderEpochs {
         copy.starts.first().map_or(copy_end_offset, |first| first.start_offset).min(log_end_offset)
     }
 
+    /// Lowers the start of the oldest epoch to the log start offset, if that epoch begins with the first batch of the log.
+    pub(crate) fn extend_first(&mut self, first_batch_offset: i64, log_start_offset: i64) {
+        if let Some(first) = self.starts.first_mut().filter(|first| first.start_offset == first_batch_offset) {
+            first.start_offset = first_batch_offset.min(log_start_offset);
+        }
+    }
+
     /// Removes epochs that start at or above the new end of the log. Returns whether there were any.
     pub(crate) fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let before = self.starts.len();

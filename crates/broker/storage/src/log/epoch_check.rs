@@ -26,6 +26,24 @@ impl Log {
         Ok(())
     }
 
+    /// Lets the oldest leader epoch begin at the log start offset, if a deletion has moved that offset into a gap. A follower with an older
+    /// epoch would otherwise keep its records in the gap. Compaction keeps the last header of each epoch, so a gap has the epoch of the next
+    /// batch. That is not true of a witness. Can block on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub fn extend_first_epoch(&self) -> Result<(), StorageError> {
+        let start = self.log_start_offset();
+        let lacks_epoch = (1..self.log_end_offset()).contains(&start) && self.listed_epoch(start).is_none();
+        if lacks_epoch
+            && self.missing_start().is_none()
+            && let Some(first) = self.batch_with_epoch(start)?
+        {
+            self.epochs.write().extend_first(first.base_offset, self.log_start_offset());
+        }
+        Ok(())
+    }
+
     /// Returns the first batch that ends at or after an offset. An old format or a damaged batch proves nothing. Can block on disk I/O.
     ///
     /// # Errors

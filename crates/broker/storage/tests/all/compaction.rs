@@ -358,11 +358,22 @@ fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
     running.dir.checkpoint().unwrap();
     assert!(running.clean_all()[0].end_offset > 100);
     let epochs = running.log.epochs();
+    for start in [10, 40, 59, 60, 70] {
+        let copy = running.dir.create_log(&id("copy", start as i32), compacted()).unwrap();
+        copy.become_follower(7).unwrap();
+        copy.restart_at(start, 7).unwrap();
+        for (_, batch) in read_all(&running.log, start) {
+            copy.append_fetched(batch, 7).unwrap().wait().unwrap();
+        }
+        copy.extend_first_epoch().unwrap();
+        let ends = |log: &storage::Log| [2, 3, 4, 5, 6].map(|epoch| log.end_offset_for_epoch(epoch).unwrap().1);
+        assert_eq!(ends(&copy), ends(&running.log).map(|end| end.max(start)), "a copy from offset {start}");
+    }
     running.dir.close().unwrap();
     disk.remove_file(&running.log.dir().join("leader-epoch-checkpoint")).unwrap();
     drop(running);
     let (dir, _) = open(&disk, 2).unwrap();
-    assert_eq!(dir.logs()[0].epochs(), epochs);
+    assert_eq!(dir.log(&id("t", 0).topic_partition()).unwrap().epochs(), epochs);
 }
 
 #[sim::test]

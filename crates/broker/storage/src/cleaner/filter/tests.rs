@@ -65,10 +65,15 @@ impl Case {
             delete_retention_ms: RETENTION_MS,
             end_offset: self.end_offset,
             keeps_deletions: self.keeps_deletions,
-            keeps_epoch_starts: true,
         };
         let transactions = CleanedTransactions::new(self.aborted.clone());
-        let mut filter = Filter::new(&self.map, &self.producers, transactions, round);
+        let mut filter = Filter::new(
+            &self.map,
+            &self.producers,
+            &[EpochStart { epoch: 9, start_offset: 9_000 }],
+            transactions,
+            round,
+        );
         let decide = |batch: &Bytes| filter.filter(&verify(batch).expect("a batch"), batch).expect("a batch").0;
         batches.iter().map(decide).collect()
     }
