@@ -36,7 +36,7 @@ COMPACTION = """
 ## Differences in compacted logs
 
 - While a replica is out of sync, Yeoul [keeps tombstones and transaction markers](../decisions/compaction.md#the-cleaner-waits-for-all-replicas).
-- If a log has a leader epoch above 0, Yeoul keeps an empty batch at the start of each epoch. Apache Kafka removes that batch with its last record.
+- If a log has a leader epoch above 0, Yeoul keeps an empty batch at the start and at the end of each epoch. Apache Kafka removes that batch with its last record.
 """
 ABOUT_DIFFERENCES = """These are all intended differences. The suite fails for any other difference.
 
