@@ -77,6 +77,9 @@ impl Log {
             self.empty_outdated(copy)?;
             self.truncate_diverged(copy)?;
             self.seed_copy(copy)?;
+            let last_deleted = self.epochs.read().last_deleted;
+            copy.epochs.write().last_deleted =
+                last_deleted.filter(|last| last.start_offset + 1 == copy.log_start_offset());
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
             let read = self.read_whole_run(offset, limit);

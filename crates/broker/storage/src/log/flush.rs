@@ -208,6 +208,9 @@ impl Log {
         // The next start must recover a log whose truncation has failed.
         self.check_not_truncating()?;
         if self.segments.read().is_empty() {
+            if self.last_deleted_epoch().is_some() {
+                self.flush_epochs(&mut self.destage.lock())?;
+            }
             return self.create_first_segment();
         }
         if self.destage.lock().finished {

@@ -391,6 +391,17 @@ fn an_empty_log_keeps_the_epoch_of_its_last_deleted_record_until_it_starts_again
 }
 
 #[sim::test]
+fn an_empty_log_keeps_the_epoch_of_its_last_deleted_record_in_another_log_directory() {
+    let (dir, log) = Machine::new().start(small_segments());
+    append(&log, timed(NOW_MS));
+    delete(&dir, &log, 1).unwrap();
+    let (target, _) = open(&SimDisk::new(), 7).unwrap();
+    log.copy_to(&target.create_future_log(log.id(), small_segments(), 1).unwrap()).unwrap();
+    let moved = target.promote_future_log(&log.id().topic_partition()).unwrap().unwrap();
+    assert_eq!(moved.last_deleted_epoch(), Some(3));
+}
+
+#[sim::test]
 fn an_old_batch_survives_a_crash_although_it_exceeds_the_current_limits() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());
