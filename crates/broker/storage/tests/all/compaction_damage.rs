@@ -83,6 +83,25 @@ fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
     }
 }
 
+/// The cleaned offset would pass its keys, so that its tombstones would vanish without their values.
+#[sim::test]
+fn a_segment_whose_checksum_fails_only_once_is_not_skipped() {
+    let disk = SimDisk::new();
+    let running =
+        RunningLog::open(&disk, 1, NOW_MS, storage::CleanerSettings { bytes_per_second: 100.0, ..settings(false) });
+    fill(&running, 0..100);
+    damage(&disk, "value-0005", 20);
+    let size_bytes = read(&disk, FIRST).len() as u64;
+    let (read_bytes, cleaner) = (disk.read_bytes(), running.cleaner.clone());
+    let cleaning = host::threads::spawn("cleaner", move || cleaner.clean_filthiest()).unwrap();
+    support::wait_until("the cleaner pauses after its first read", || disk.read_bytes() >= read_bytes + size_bytes);
+    // This flips the bit back.
+    damage(&disk, "value-0005", 20);
+    assert_eq!(cleaning.join().unwrap().unwrap().unreadable, None);
+    assert!(running.dir.next_suspect().is_some(), "the cleaner has read the wrong bit");
+    assert!(!holds(&log_bytes(&disk), b"value-0005"));
+}
+
 #[sim::test]
 fn a_segment_with_a_damaged_batch_length_is_kept_and_the_others_are_compacted() {
     // The distances of the length, the offset and the format of a batch from its value.
