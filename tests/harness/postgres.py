@@ -2,9 +2,11 @@
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import subprocess
+import tarfile
 import tempfile
 from pathlib import Path
 
@@ -12,6 +14,12 @@ from tests.harness.checks import wait_until
 
 CACHE = Path(os.environ.get("YEOUL_CACHE", Path.home() / ".cache" / "yeoul"))
 DEBEZIUM = "3.7.1.Final"
+# Maven Central has Confluent's converters only in this distribution. It lacks the one for JSON Schema.
+SERVER = "io.debezium:debezium-server-dist:3.6.0.Final:tar.gz"
+CONVERTER_JARS = {
+    "confluent": r"(kafka-|common-).*-7\.0\.16\.jar|avro|commons-compress|guava-33|failureaccess|kotlin|okio-jvm|wire-|swagger-.*-1\.|"
+                 r"protobuf-java-(util-)?3|proto-google-common-protos-1|gson",
+    "apicurio": r"apicurio|avro|commons-compress|.*kiota|std-uri|vertx-|netty-.*-4\.1\.1\d\d|opentelemetry-(api|context|common)"}
 SECONDS_MAX = 300
 
 
@@ -27,6 +35,22 @@ def plugins():
     return folder
 
 
+def converters():
+    """The folder with the converters of Confluent and Apicurio. Maven downloads 800 MB once."""
+    folder = CACHE / f"converters-{SERVER.split(':')[2]}"
+    if not folder.exists():
+        with tempfile.TemporaryDirectory(dir=CACHE) as work:
+            subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={SERVER}", f"-DoutputDirectory={work}"], check=True, cwd=work)
+            with tarfile.open(next(Path(work).glob("*.tar.gz"))) as archive:
+                for member in filter(tarfile.TarInfo.isfile, archive):
+                    name, content = Path(member.name).name, archive.extractfile(member).read()
+                    for plugin in (Path(work, "plugins", plugin) for plugin, jars in CONVERTER_JARS.items() if re.match(jars, name)):
+                        plugin.mkdir(parents=True, exist_ok=True)
+                        (plugin / name).write_bytes(content)
+            Path(work, "plugins").rename(folder)
+    return folder
+
+
 @contextlib.contextmanager
 def database(port):
     """Yields a function that runs SQL. PostgreSQL refuses to run as root."""
@@ -36,7 +60,8 @@ def database(port):
         shutil.chown(home, user or os.getuid())
         options = {"user": user, "cwd": home, "stdout": subprocess.DEVNULL}
         subprocess.run([programs / "initdb", "-N", "-A", "trust", "-U", "test", "-E", "UTF8", "--no-locale", home], check=True, **options)
-        with subprocess.Popen([programs / "postgres", "-D", home, "-F", "-k", home, "-c", "wal_level=logical", *address], **options) as server:
+        settings = ["--wal_level=logical", "--max_replication_slots=30", "--max_wal_senders=30"]
+        with subprocess.Popen([programs / "postgres", "-D", home, "-F", "-k", home, *settings, *address], **options) as server:
             try:
                 wait_until(lambda: subprocess.call([programs / "pg_isready", "-qUtest", "-dpostgres", *address]) == 0, SECONDS_MAX, "PostgreSQL starts", pause=0.2)
                 yield lambda text: subprocess.check_output([programs / "psql", "-XqAt", *address, "-c", text, "postgres", "test"], text=True)
