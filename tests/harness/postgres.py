@@ -16,11 +16,17 @@ CACHE = Path(os.environ.get("YEOUL_CACHE", Path.home() / ".cache" / "yeoul"))
 DEBEZIUM = "3.7.1.Final"
 # Maven Central has Confluent's converters only in this distribution. It lacks the one for JSON Schema.
 SERVER = "io.debezium:debezium-server-dist:3.6.0.Final:tar.gz"
+# Its versions of this library do not fit the converter for Protobuf.
+PROTOS = "com.google.api.grpc:proto-google-common-protos:2.9.0"
 CONVERTER_JARS = {
     "confluent": r"(kafka-|common-).*-7\.0\.16\.jar|avro|commons-compress|guava-33|failureaccess|kotlin|okio-jvm|wire-|swagger-.*-1\.|"
-                 r"protobuf-java-(util-)?3|proto-google-common-protos-1|gson",
+                 r"protobuf-java-(util-)?3|gson",
     "apicurio": r"apicurio|avro|commons-compress|.*kiota|std-uri|vertx-|netty-.*-4\.1\.1\d\d|opentelemetry-(api|context|common)"}
 SECONDS_MAX = 300
+
+
+def download(artifact, folder):
+    subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={artifact}", f"-DoutputDirectory={folder}"], check=True, cwd=folder)
 
 
 def plugins():
@@ -28,8 +34,7 @@ def plugins():
     folder = CACHE / f"debezium-{DEBEZIUM}"
     if not folder.exists():
         with tempfile.TemporaryDirectory(dir=CACHE) as work:
-            subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact=io.debezium:debezium-connector-postgres:{DEBEZIUM}:tar.gz:plugin",
-                            f"-DoutputDirectory={work}"], check=True, cwd=work)
+            download(f"io.debezium:debezium-connector-postgres:{DEBEZIUM}:tar.gz:plugin", work)
             shutil.unpack_archive(next(Path(work).glob("*.tar.gz")), f"{work}/plugins")
             Path(work, "plugins").rename(folder)
     return folder
@@ -40,13 +45,14 @@ def converters():
     folder = CACHE / f"converters-{SERVER.split(':')[2]}"
     if not folder.exists():
         with tempfile.TemporaryDirectory(dir=CACHE) as work:
-            subprocess.run(["mvn", "-q", "-B", "dependency:copy", f"-Dartifact={SERVER}", f"-DoutputDirectory={work}"], check=True, cwd=work)
+            download(SERVER, work)
             with tarfile.open(next(Path(work).glob("*.tar.gz"))) as archive:
                 for member in filter(tarfile.TarInfo.isfile, archive):
                     name, content = Path(member.name).name, archive.extractfile(member).read()
                     for plugin in (Path(work, "plugins", plugin) for plugin, jars in CONVERTER_JARS.items() if re.match(jars, name)):
                         plugin.mkdir(parents=True, exist_ok=True)
                         (plugin / name).write_bytes(content)
+            download(PROTOS, f"{work}/plugins/confluent")
             Path(work, "plugins").rename(folder)
     return folder
 

@@ -1,6 +1,7 @@
 """Erased records vanish from each file of a table, and `yeoul lake drop` deletes a table."""
 
 import json
+import os
 import shutil
 import subprocess
 import tempfile
@@ -199,6 +200,17 @@ class Erasures:
         wait_for_table(self.broker, self.lake, other)
         same(receipt_of(self.broker, skipped)[1]["state"], "disk not checked")
 
+    def unmounted(self, topic="t-unmounted"):
+        kept, location = self.fill(topic), self.lake.location
+        self.lake.kill()
+        volume = shutil.move(location, f"{location} volume")
+        erasure = self.erase(topic)
+        self.lake.start()
+        wait_for_table(self.broker, self.lake, erasure, "Mount its volume")
+        # This fails unless the mount point has stayed empty.
+        os.rename(volume, location)
+        self.verify(topic, erasure, kept)
+
     def drop(self, topic, *flags, code=0):
         return yeoul("lake", "drop", "--location", self.lake.location, "--topic", topic, *flags, codes=(code,), environment=self.lake.environment)
 
@@ -235,6 +247,7 @@ def run(suite):
             suite.step("a lake that was down erases for new, disabled, deleted and recreated topics", erasures.lake_was_down)
             suite.step("an erasure waits for a stopped lake whose table has no setting", erasures.without_setting)
             suite.step("an erasure waits for each location of a table, unless it is forgotten", erasures.other_location)
+            suite.nightly_step("a lake without its volume neither fills a table nor confirms an erasure", erasures.unmounted)
             suite.step("a drop beside the lake deletes one table, and completes its erasure", erasures.dropping, "t-dropped")
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{lake.last_words()}", flush=True)

@@ -1,7 +1,9 @@
 """Upsert tables have the newest row of each key. At night, they also follow PostgreSQL through Debezium."""
 
+import itertools
 import json
 import random
+import shutil
 import subprocess
 from decimal import Decimal
 from pathlib import Path
@@ -10,7 +12,7 @@ from confluent_kafka import TopicPartition
 
 from tests.data.lake import erasure
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, load_extension, producer_for, send, summary
-from tests.data.schemas import postgres
+from tests.data.schemas import converters, postgres
 from tests.data.schemas.registries import avro, record, registry_broker
 from tests.data.sql.shell import DUCKDB, Shell
 from tests.harness.checks import check, same, wait_until
@@ -121,6 +123,38 @@ class Upserts:
         self.expect("compacted", "_key,n", [("b", 1), ("c", 2)])
         wait_for_reason(self.lake, "expired", "outdated or deleted rows")
 
+    def old_copy(self):
+        """The broker repeats its leader epoch, and passes the old offsets while the lake is down."""
+        topics = {"copied": {**UPSERT, **COMPACTED, "delete.retention.ms": "3600000"}, "appended": {"yeoul.table.enable": "true"}}
+
+        def write(keys, number):
+            producer = producer_for(self.broker)
+            for topic, key in itertools.product(topics, keys):
+                send(producer, topic, {"n": number}, key=key)
+
+        for topic, settings in topics.items():
+            self.create(topic, settings)
+        write("a", 0)
+        self.broker.stop()
+        copy = shutil.copytree(self.broker.data, self.broker.home / "copy")
+        self.broker.start()
+        write("bcd", 1)
+        for topic in topics:
+            self.lake.complete(topic)
+        self.lake.kill()
+        self.broker.stop()
+        shutil.rmtree(self.broker.data)
+        copy.rename(self.broker.data)
+        self.broker.start()
+        write("effffffg", 2)
+        wait_until(lambda: len(read_committed(self.broker.bootstrap, "copied")) < 6, PATIENCE_SECONDS, "compaction leaves gaps")
+        self.lake.start()
+        rows = [("a", 0), *((key, 1) for key in "bcd"), *((key, 2) for key in "effffffg")]
+        self.expect("appended", "_key,n", rows)
+        check("only copy" in self.expect("copied", "_key,n", set(rows))["properties"]["yeoul.warnings"], "the table does not warn")
+        erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d"))
+        self.expect("appended", "_key,n", (row for row in rows if row[0] != "d"))
+
 
 def wait_for_reason(lake, topic, reason):
     def has_reason():
@@ -147,7 +181,9 @@ def run(suite):
             suite.step("it follows Debezium's events in Avro, also when the key's schema id changes", upserts.debezium_in_avro)
             suite.step("an erasure also removes the replaced rows from its files", upserts.erased_key)
             suite.nightly_step("it repairs a tombstone lost to compaction, and reports one lost to retention", upserts.missed_tombstones)
+            suite.nightly_step("tables keep lost rows and get all new ones after a start from old files", upserts.old_copy)
         suite.step("it pauses with too many keys, and names the flag", too_many_keys, broker)
         suite.nightly_step("PostgreSQL with Debezium equals its tables in four engines after kills", postgres.follow, broker)
+        suite.nightly_step("it also equals them with each converter and usual transform", converters.follow, broker)
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{lake.last_words()}", flush=True)

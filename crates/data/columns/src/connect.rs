@@ -125,6 +125,37 @@ impl Schema {
     }
 }
 
+/// A type of Connect that a JSON Schema names. Confluent's converter writes its values as the `JsonConverter` does.
+pub struct ConnectType(Schema);
+
+impl ConnectType {
+    /// Returns `None` unless the type is bytes or a logical type.
+    pub fn new(name: Option<String>, scale: Option<String>, is_bytes: bool) -> Option<ConnectType> {
+        let parameters = Some(Parameters { scale });
+        let schema = Schema {
+            base: Base::Bytes,
+            name,
+            field: None,
+            parameters,
+            fields: None,
+            items: None,
+            positions: OnceLock::new(),
+        };
+        let is_logical = !matches!(schema.meaning(), Meaning::Base(_));
+        (is_logical || is_bytes).then_some(ConnectType(schema))
+    }
+
+    /// Returns false and writes nothing if the value has another form, such as a decimal that is a number.
+    pub fn write(&self, document: &Document, index: usize, out: &mut Payload) -> bool {
+        out.write_typed(&self.0, document, index).is_some()
+    }
+
+    /// Writes a value that gives a column this type.
+    pub fn write_example(&self, out: &mut Payload) {
+        out.write_example(&self.0);
+    }
+}
+
 /// A value or key with exactly a valid or null `schema` and a `payload`.
 pub struct Envelope {
     /// Connect writes null for a record without a schema.

@@ -1,4 +1,4 @@
-//! The change events of Debezium: `{"op": …, "after": …}`.
+//! The change events of Debezium: `{"op": …, "after": …}`, or the flat rows that its transform `ExtractNewRecordState` makes of them.
 
 use crate::json::{Document, Kind, Token};
 
@@ -18,11 +18,29 @@ pub enum Effect {
     Truncate,
 }
 
+/// A flat row can have a column `op`. CloudEvents and Apicurio's JSON wrap their events, and must not pass for rows.
+fn is_flat(value: &Document) -> bool {
+    let has = |name| value.member(0, name).is_some();
+    let is_object = |name| value.member(0, name).is_some_and(|index| value.token(index).kind == Kind::Object);
+    let has_only_one_field = value.members(0).nth(1).is_none();
+    let is_event = has("op") && (has("after") || has("before") || is_object("source") || has_only_one_field);
+    let is_wrapped = || has("iodebeziumop") || is_object("payload") || value.source(0) == NULL_PAYLOAD;
+    !is_event && !is_object("after") && !is_wrapped()
+}
+
+/// Whether the transform has made this row of a delete event. A further transform can cast its mark to a boolean.
+pub(crate) fn is_marked_deleted(row: &Document) -> bool {
+    row.member(0, "__deleted").is_some_and(|index| row.text(index) == "true")
+}
+
 /// Returns the row of an event, which is empty unless the effect is `Put`.
 pub(crate) fn open<'a>(
     event: Document<'a>,
     tokens: &'a mut Vec<Token>,
 ) -> Result<(Document<'a>, Effect), &'static str> {
+    if is_flat(&event) {
+        return Ok((event, Effect::Put));
+    }
     let effect = match event.member(0, "op").map(|index| event.text(index)).as_deref() {
         Some("c" | "u" | "r") => return Ok((after(event, tokens).ok_or(NO_EVENT)?, Effect::Put)),
         Some("d") => Effect::Delete,
@@ -33,8 +51,11 @@ pub(crate) fn open<'a>(
     Ok((Document::parse(b"{}", tokens)?, effect))
 }
 
-/// Returns the object `after` as a document, with the types that the event's schema gave it.
+/// Returns the object `after` as a document, with the types that the event's schema gave it. A flat row stays whole.
 pub(crate) fn after<'a>(event: Document<'a>, tokens: &'a mut Vec<Token>) -> Option<Document<'a>> {
+    if is_flat(&event) {
+        return Some(event);
+    }
     let index = event.member(0, "after").filter(|index| event.token(*index).kind == Kind::Object)?;
     let own = &event.tokens[index..event.token(index).next as usize];
     tokens.clear();

@@ -26,7 +26,7 @@ mod tests;
 mod writers;
 
 pub use config::{Declaration, Primitive};
-pub use connect::Logical;
+pub use connect::{ConnectType, Logical};
 pub use debezium::Effect;
 pub use layout::{Column, Layout, Type};
 pub use names::{HIDDEN_PREFIX, PARTITION_ALIAS, SCHEMA_GUID, SCHEMA_ID, SCHEMA_NAME};

@@ -40,6 +40,11 @@ pub struct Parsed<'a> {
 }
 
 impl<'a> Parsed<'a> {
+    /// Whether Debezium has flattened a delete event to this value: a null with a schema, or a row with `__deleted`.
+    pub fn is_flat_delete(&self) -> bool {
+        (self.is_unwrapped && self.document.source(0) == NULL_PAYLOAD) || debezium::is_marked_deleted(&self.document)
+    }
+
     fn new(
         document: Document<'a>,
         is_unwrapped: bool,

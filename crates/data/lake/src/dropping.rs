@@ -50,7 +50,7 @@ pub async fn run(location: &str, flags: &DropFlags) -> std::result::Result<(), B
             json!({"topic": topic, "folders": folders, "files": files, "bytes": bytes, "dropped": dropped, "note": note}).to_string()
         }
         (_, true) => format!("Deleted {summary}"),
-        (_, false) => format!("The table has {summary}\nNothing was deleted. Add --execute to delete these files for good."),
+        (_, false) => format!("The table has {summary}\nNothing was deleted. Add --execute to delete these files for good. That loses the rows that the topic lacks."),
     };
     match writeln!(std::io::stdout(), "{text}") {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),

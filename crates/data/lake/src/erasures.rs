@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::error::{LakeError, Result};
 use crate::reader::Topic;
-use crate::registration::without_credentials;
+use crate::registration::{check_mounted, without_credentials};
 use crate::rows::erasure::Erasure;
 use crate::table::marks::{self, Marks};
 use crate::topics::Workers;
@@ -37,6 +37,8 @@ const NEEDS_ALTER: &str =
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(10);
 /// How long a silent broker delays a discovery in which a known erasure is missing.
 const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(2);
+/// Old metadata can also lack the only broker that knows a new erasure. This age exceeds that delay, and the error of a clock.
+const RECENT_MS: i64 = 2 * 60 * 60_000;
 
 /// Returns when to repeat work that has failed. The pause grows with the work, so that a competing process can finish it.
 pub fn retry_time(began: Instant) -> Instant {
@@ -82,7 +84,8 @@ impl Listing {
         if !known.is_empty()
             && let Some(listed) = listed_by_any(cluster, &metadata.brokers).await
         {
-            known.retain(|id, _| listed.contains(id));
+            let recent_from_ms = Utc::now().timestamp_millis() - RECENT_MS;
+            known.retain(|id, it| listed.contains(id) || it.request.time_ms >= recent_from_ms);
         }
         for erasure in known.into_values() {
             erasures.entry(erasure.request.topic_name.clone()).or_default().push(erasure);
@@ -227,7 +230,13 @@ impl Finisher {
             warn!("topic {}: an erasure stays pending: {text}", topic.name);
         }
         // These errors do not show that the topic has a table.
-        let has_table = !matches!(error, LakeError::Storage(_) | LakeError::OtherCluster { .. });
+        let has_table = !matches!(
+            error,
+            LakeError::Storage(_)
+                | LakeError::OtherCluster { .. }
+                | LakeError::Unmounted(_)
+                | LakeError::Unregistered(_)
+        );
         for erasure in
             open.iter().filter(|it| (has_table || is_awaited(it)) && !matches!(error, LakeError::Unconfirmed(_)))
         {
@@ -239,7 +248,10 @@ impl Finisher {
 
     async fn advance(&mut self, topic: &Topic, open: &[DescribedErasure], failure: Option<String>) -> Result<()> {
         let (shared, now_ms) = (self.workers.shared.clone(), Utc::now().timestamp_millis());
+        // The volume can appear or vanish during the search for the table.
+        check_mounted(&mut self.cluster, &shared.store, &topic.name).await?;
         let due = purge(&shared, topic, self.grace_ms, now_ms).await?;
+        check_mounted(&mut self.cluster, &shared.store, &topic.name).await?;
         let status = self.workers.get(&topic.name).map(|worker| worker.status.borrow().clone());
         let failure = status.map_or(failure, |it| it.erasure_obstacle.or(it.problem.map(|problem| problem.text)));
         let (mut needs_rewrite, mut reported) = (false, Ok(()));

@@ -23,6 +23,11 @@ pub enum LakeError {
          Start the lake with a higher --upsert-keys-max"
     )]
     TooManyKeys(usize),
+    #[error(
+        "the cluster knows tables in `{0}`, but that folder is missing. Mount its volume. \
+         If you have deleted the tables for good, create the folder with `mkdir`"
+    )]
+    Unmounted(String),
     #[error("the merge was cancelled")]
     Cancelled,
     #[error("cannot report to the cluster: {0}")]
@@ -49,22 +54,25 @@ pub enum LakeError {
     Recreated,
     #[error(
         "the table contains the topic of cluster {stored}, but the brokers belong to cluster {connected}. \
-         Set another --location, or delete the table's folder to fill it from this cluster"
+         Set another --location. Or delete the table's folder to fill it from this cluster, which loses the other cluster's rows"
     )]
     OtherCluster { stored: String, connected: String },
     #[error(
         "the data file `{0}` is missing or has a wrong checksum, so queries can fail or return wrong values. \
-         Stop the lake. Restore the file, or delete the table's folder to fill the table again with the records that the topic still has"
+         Stop the lake. Restore the file, or delete the table's folder to fill the table again, \
+         which loses the rows that the topic lacks"
     )]
     Damaged(String),
     #[error("cannot encode or decode Parquet: {0}")]
     Parquet(#[from] ParquetError),
     #[error(
-        "`{0}` is damaged, or another program wrote it. Delete the table's folder to fill the table again from the topic"
+        "`{0}` is damaged, or another program wrote it. Delete the table's folder to fill the table again, \
+         which loses the rows that the topic lacks"
     )]
     Unreadable(String),
     #[error(
-        "the table was written at `{0}`, and Iceberg stores absolute paths. Move it back, or delete it to fill it again"
+        "the table was written at `{0}`, and Iceberg stores absolute paths. Move it back, or delete it to fill it again, \
+         which loses the rows that the topic lacks"
     )]
     Moved(String),
     #[error(

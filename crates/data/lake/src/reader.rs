@@ -8,7 +8,7 @@ pub mod lookup;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use client::{ClientError, Cluster, OffsetSpec, Partition};
+use client::{ClientError, Cluster, Connection, OffsetSpec, Partition};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, MetadataResponse};
@@ -110,7 +110,9 @@ impl Reader {
 
     async fn fetch_from(&mut self, leader: i32, partitions: &[Partition], cursor: &mut Cursor) -> Result<()> {
         let version = if self.topic.id.is_zero() { FETCH_BY_NAME } else { FETCH_BY_ID };
-        let (connection, sent) = (self.cluster.node(leader).await?, Instant::now());
+        let connection = self.cluster.node(leader).await?;
+        self.compare_history(&connection, partitions, cursor).await?;
+        let sent = Instant::now();
         let response = connection.call_up_to(&self.request(partitions, cursor), version).await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         check(response.error_code)?;
@@ -120,6 +122,39 @@ impl Reader {
         }
         if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
             tokio::time::sleep(Duration::from_millis(throttle_ms)).await;
+        }
+        result
+    }
+
+    /// A broker that starts from an old copy of its files repeats leader epochs, so only timestamps show that offsets are reused.
+    async fn compare_history(&mut self, leader: &Connection, led: &[Partition], cursor: &mut Cursor) -> Result<()> {
+        let mut wanted = Vec::new();
+        for &Partition { partition, .. } in led {
+            if cursor.compared.get(&partition).is_some_and(Connection::is_open) {
+                continue;
+            }
+            match cursor.unread_timestamp(partition) {
+                Some(from) => wanted.push(((self.topic.name.clone(), partition), OffsetSpec::Timestamp(from))),
+                None => drop(cursor.compared.insert(partition, leader.clone())),
+            }
+        }
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        let answers = self.cluster.list_offsets(wanted, true).await?;
+        // The search names the topic, which can have been created again.
+        self.refresh().await?;
+        let mut result = Ok(());
+        for ((_, partition), found) in answers {
+            match found {
+                Ok(found) => result = result.and(cursor.compare(partition, found.offset)),
+                // An outage of the tier must not stop the reading of local records.
+                Err(ClientError::Refused {
+                    code: ErrorCode::KafkaStorageError | ErrorCode::RequestTimedOut, ..
+                }) => {}
+                Err(_) => continue,
+            }
+            cursor.compared.insert(partition, leader.clone());
         }
         result
     }

@@ -10,10 +10,12 @@ use protocol::messages::{ConfirmErasureRequest, ErasurePlace};
 use tracing::warn;
 
 use crate::error::{LakeError, Result};
+use crate::store::Store;
 use crate::topics::DISCOVERY_INTERVAL;
+use crate::worker::tables::Kind;
 
 pub struct Registrar {
-    cluster: Cluster,
+    pub cluster: Cluster,
     location: String,
     /// The topics whose tables can have rows without a registration.
     deferred: Arc<Mutex<BTreeSet<String>>>,
@@ -36,7 +38,7 @@ impl Registrar {
 
     /// After a success, the table can get rows: the cluster knows the table, or it cannot erase records yet.
     pub async fn register(&mut self, topic: &str) -> Result<()> {
-        match send(&mut self.cluster, topic, &self.location).await.map_err(LakeError::Unregistered)? {
+        match send(&mut self.cluster, &registration(topic, &self.location)).await.map_err(LakeError::Unregistered)? {
             ErrorCode::None => {}
             ErrorCode::UnsupportedVersion => self.defer(topic),
             error => return Err(LakeError::Unregistered(ClientError::refused(error))),
@@ -53,7 +55,7 @@ impl Registrar {
         loop {
             let topics = std::mem::take(&mut *self.deferred.lock());
             for topic in topics {
-                match send(&mut self.cluster, &topic, &self.location).await {
+                match send(&mut self.cluster, &registration(&topic, &self.location)).await {
                     Ok(ErrorCode::None) => {}
                     Ok(ErrorCode::TopicAuthorizationFailed) => warn!(
                         "cannot register the table {topic} for erasures. Allow Read on its topic, and restart the lake"
@@ -67,6 +69,24 @@ impl Registrar {
     }
 }
 
+/// Fails if the cluster knows tables in a directory that shows no sign of them. It needs the permission Read on the topic.
+///
+/// The first table creates the folder of all tables before its registration, and no drop deletes that folder.
+pub async fn check_mounted(cluster: &mut Cluster, store: &Store, topic: &str) -> Result<()> {
+    let folder = Kind::Records.folder(store);
+    let exists = || std::path::Path::new(&folder).is_dir();
+    if store.is_bucket() || exists() {
+        return Ok(());
+    }
+    let question = ConfirmErasureRequest { skips_table: true, ..registration(topic, store.location()) };
+    match send(cluster, &question).await.map_err(LakeError::Unregistered)? {
+        // Another thread can have created the first table meanwhile.
+        ErrorCode::DuplicateResource if !exists() => Err(LakeError::Unmounted(folder)),
+        ErrorCode::DuplicateResource | ErrorCode::None | ErrorCode::UnsupportedVersion => Ok(()),
+        error => Err(LakeError::Unregistered(ClientError::refused(error))),
+    }
+}
+
 /// Returns a location as the cluster knows it: a URL loses its login and its query. Azure's `container@account` is no login.
 pub fn without_credentials(location: &str) -> String {
     let Some((scheme, rest)) = location.split_once("://") else { return location.to_owned() };
@@ -75,13 +95,16 @@ pub fn without_credentials(location: &str) -> String {
     format!("{scheme}://{}", rest.split('?').next().unwrap_or(rest))
 }
 
-async fn send(cluster: &mut Cluster, topic: &str, location: &str) -> std::result::Result<ErrorCode, ClientError> {
+fn registration(topic: &str, location: &str) -> ConfirmErasureRequest {
+    let (new_table, location) = (topic.to_owned(), location.to_owned());
+    ConfirmErasureRequest { node_id: ErasurePlace::TABLE, new_table, location, ..Default::default() }
+}
+
+async fn send(cluster: &mut Cluster, request: &ConfirmErasureRequest) -> std::result::Result<ErrorCode, ClientError> {
     if cluster.any_connection().await?.version::<ConfirmErasureRequest>(0).is_err() {
         return Ok(ErrorCode::UnsupportedVersion);
     }
-    let (new_table, location) = (topic.to_owned(), location.to_owned());
-    let request = ConfirmErasureRequest { node_id: ErasurePlace::TABLE, new_table, location, ..Default::default() };
-    let response = cluster.call_any(&request).await?;
+    let response = cluster.call_any(request).await?;
     match ErrorCode::from(response.error_code) {
         code @ ErrorCode::PolicyViolation => Err(ClientError::Refused { code, message: response.error_message }),
         code => Ok(code),

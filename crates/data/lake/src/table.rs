@@ -1,6 +1,7 @@
 //! The state of a table, and the plan of each commit (pure).
 
 pub mod expiry;
+pub mod losses;
 pub mod marks;
 pub mod merging;
 pub mod names;

@@ -20,7 +20,7 @@ use crate::erasures::retry_time;
 use crate::error::{LakeError, Result};
 use crate::reader::lookup::Lookup;
 use crate::reader::{Cursor, Offsets, Reader, Topic};
-use crate::registration::Registrar;
+use crate::registration::{Registrar, check_mounted};
 use crate::rows::erasure::Erasure;
 use crate::settings::Settings;
 use crate::store::Store;
@@ -148,7 +148,7 @@ pub struct Problem {
     pub text: String,
     /// Whether the stored table belongs to another cluster, so that its rows would mislead a query.
     pub is_foreign: bool,
-    /// Whether the table waits for the schema registry, or has too many keys.
+    /// Whether the table waits for the schema registry or its volume, or has too many keys.
     pub is_paused: bool,
 }
 
@@ -181,7 +181,8 @@ pub fn spawn(
         shared,
         topic: topic.clone(),
         reader,
-        registrar: Some(registrar),
+        registrar,
+        is_registered: false,
         control: requests,
         status: published,
     };
@@ -194,8 +195,9 @@ struct Worker {
     shared: Arc<Shared>,
     topic: Topic,
     reader: Reader,
-    /// `None` after the registration, which precedes the first fetch.
-    registrar: Option<Registrar>,
+    registrar: Registrar,
+    /// The registration precedes the first fetch.
+    is_registered: bool,
     control: watch::Receiver<Control>,
     status: watch::Sender<Status>,
 }
@@ -278,7 +280,7 @@ impl Worker {
             last,
             text,
             is_foreign,
-            is_paused: matches!(error, LakeError::Registry(_) | LakeError::TooManyKeys(_)),
+            is_paused: matches!(error, LakeError::Registry(_) | LakeError::TooManyKeys(_) | LakeError::Unmounted(_)),
         };
         self.status.send_modify(|status| status.problem = Some(problem));
     }
@@ -347,6 +349,7 @@ impl Worker {
 
     /// Takes over the tables and fills them until the worker stops.
     async fn write(&mut self) -> Result<()> {
+        check_mounted(&mut self.registrar.cluster, &self.shared.store, &self.topic.name).await?;
         let mut tables = Tables::open(self.shared.clone(), &self.topic).await?;
         let settings = self.control.borrow().settings.clone();
         let must_stop = || matches!(*self.control.borrow(), Control { is_stopping: true, is_retired: false, .. });
@@ -437,9 +440,9 @@ impl Worker {
 
     /// Fetches records. If a commit is due, it first asks the brokers how far that commit must reach.
     async fn read(&mut self, session: &mut Session, settings: &Settings, is_due: bool) -> Result<()> {
-        if let Some(registrar) = &mut self.registrar {
-            registrar.register(&self.topic.name).await?;
-            self.registrar = None;
+        if !self.is_registered {
+            self.registrar.register(&self.topic.name).await?;
+            self.is_registered = true;
         }
         let needs_schemas = !session.tables.stays_raw(settings);
         if let Some(lookup) = session.lookup.as_mut().filter(|_| needs_schemas) {

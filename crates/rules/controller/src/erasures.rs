@@ -216,6 +216,16 @@ pub fn register_table(
     }
 }
 
+/// Answers a ConfirmErasure with `new_table` and `skips_table`, which registers nothing.
+///
+/// Replies with `DUPLICATE_RESOURCE` if any table has this location. A lake that finds no tables there then knows that its volume is missing.
+pub fn find_location(image: &Image, location: &str) -> ConfirmErasureResponse {
+    let mut registered = image.configs.of_type(ResourceType::TABLE).flat_map(|table| image.configs.of(table));
+    let error =
+        if registered.any(|(name, _)| name == location) { ErrorCode::DuplicateResource } else { ErrorCode::None };
+    ConfirmErasureResponse { error_code: error.code(), error_message: None }
+}
+
 /// A broker with late metadata can still send the records of a pending erasure to the new table.
 fn registration(image: &Image, topic: &str, location: &str, principal: &str) -> Vec<MetadataRecord> {
     let pending = image.erasures.iter().filter(|it| it.request.topic_name == topic && it.completed_ms.is_none());

@@ -111,7 +111,7 @@ pub use directories::{
 pub use disk_health::DiskHealth;
 pub use elections::{elect_leaders, empty_leader};
 pub use erasures::{
-    Requester, confirm_erasure, describe_erasure, drop_erasures, erase_records, offsets_to_check,
+    Requester, confirm_erasure, describe_erasure, drop_erasures, erase_records, find_location, offsets_to_check,
     partitions_to_rewrite, register_table, settle_erasures,
 };
 pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};

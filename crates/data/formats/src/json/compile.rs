@@ -201,6 +201,7 @@ impl Compiler<'_> {
         let is_implied = self.files.member(at, "type").is_none();
         let is_bytes = self.files.text(at, "connect.type").as_deref() == Some("bytes");
         let mut typed = Typed { name, is_implied, is_bytes, bounds: self.bounds(at, bounds)?, ..Typed::default() };
+        typed.connect = self.connect_type(at, is_bytes && name == "string").map(Box::new);
         match name {
             "object" => self.object(at, &mut typed)?,
             "array" => self.array(at, &mut typed)?,
@@ -215,6 +216,11 @@ impl Compiler<'_> {
             _ => {}
         }
         Ok(Node::Typed(Box::new(typed)))
+    }
+
+    fn connect_type(&self, at: usize, is_bytes: bool) -> Option<columns::ConnectType> {
+        let scale = self.files.member(at, "connect.parameters").and_then(|at| self.files.text(at, "scale"));
+        columns::ConnectType::new(self.files.text(at, "title").map(String::from), scale.map(String::from), is_bytes)
     }
 
     fn bounds(&self, at: usize, keywords: &[&'static str]) -> Compiled<BTreeMap<&'static str, f64>> {

@@ -1,7 +1,7 @@
 //! Adds the schema's types to a value. A value that contradicts its schema stays unchanged, so its column widens.
 
 use columns::json::{Document, Kind};
-use columns::{Payload, Primitive};
+use columns::{ConnectType, Payload, Primitive};
 use indexmap::IndexSet;
 
 use super::{Id, JsonSchema, Node, Typed};
@@ -60,6 +60,15 @@ impl JsonSchema {
         self.typed(ids, "string").map(|string| string.time).reduce(|one, other| one.filter(|_| one == other))?
     }
 
+    /// In a union of several types, a value does not show which one it has.
+    fn connect_type(&self, ids: &[Id]) -> Option<&ConnectType> {
+        let mut types = ids.iter().filter_map(|id| match self.node(*id) {
+            Node::Typed(typed) if typed.name != "null" => Some(typed),
+            _ => None,
+        });
+        types.next()?.connect.as_deref().filter(|_| types.next().is_none())
+    }
+
     fn is_struct(&self, ids: &[Id]) -> bool {
         self.typed(ids, "object").any(|object| !object.properties.is_empty())
     }
@@ -71,6 +80,9 @@ impl JsonSchema {
     }
 
     pub(super) fn write(&self, ids: &[Id], json: &Document, at: usize, out: &mut Payload) -> Written {
+        if self.connect_type(ids).is_some_and(|connect| connect.write(json, at, out)) {
+            return out.check();
+        }
         match (json.token(at).kind, self.time(ids)) {
             (Kind::Object, _) if at == 0 || self.is_struct(ids) || self.is_map(ids) => {
                 if at > 0 && self.is_map(ids) { out.begin_map() } else { out.begin_struct() }?;
@@ -118,6 +130,10 @@ impl JsonSchema {
 
     /// `outer` has the nodes of the values around this one.
     pub(super) fn write_example(&self, ids: Vec<Id>, outer: &mut Vec<Id>, out: &mut Payload) -> Written {
+        if let Some(connect) = self.connect_type(&ids) {
+            connect.write_example(out);
+            return Ok(());
+        }
         let (outer_count, is_root) = (outer.len(), outer.is_empty());
         let is_end = out.is_example_full() || ids.iter().any(|id| outer.contains(id));
         outer.extend(ids.iter().filter(|id| matches!(self.node(**id), Node::Typed(it) if it.name != "null")));

@@ -61,6 +61,7 @@ struct Typed {
     is_implied: bool,
     /// Whether Connect's converter takes the value for bytes.
     is_bytes: bool,
+    connect: Option<Box<columns::ConnectType>>,
     /// The keywords with a number, such as `maxLength`.
     bounds: BTreeMap<&'static str, f64>,
     pattern: Option<Pattern>,

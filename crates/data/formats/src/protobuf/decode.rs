@@ -95,10 +95,20 @@ fn map(field: &FieldDescriptor, map: &Value, out: &mut Payload) -> Written {
     Ok(())
 }
 
+/// Debezium's type for a `numeric` without a scale. Connect's converter keeps only the last part of its name.
+fn is_variable_decimal(message: &MessageDescriptor) -> bool {
+    let fields = || message.fields().map(|field| (field.number(), field.kind()));
+    message.name() == "VariableScaleDecimal" && fields().eq([(1, Kind::Int32), (2, Kind::Bytes)])
+}
+
 /// Returns `None` if the message must stay a struct, like a date without a year.
 fn known(field: &FieldDescriptor, message: &DynamicMessage, out: &mut Payload) -> Option<()> {
     let get = |number| message.get_field_by_number(number);
     let count = |number| u32::try_from(get(number)?.as_i32()?).ok().filter(|it| *it < 1_000_000_000);
+    if is_variable_decimal(&message.descriptor()) {
+        out.variable_decimal(get(2)?.as_bytes()?, get(1)?.as_i32()?);
+        return Some(());
+    }
     match Known::of(&message.descriptor())? {
         Known::Timestamp => {
             let time = DateTime::from_timestamp(get(1)?.as_i64()?, count(2)?)?;
@@ -154,6 +164,7 @@ fn example_value(field: &FieldDescriptor, outer: &mut Vec<MessageDescriptor>, ou
         (Some(Known::Date), _) => out.time(Primitive::Date, 0, DAY_NS),
         (Some(Known::Decimal), Some(scale)) => out.decimal(&[0], scale.into()),
         (Some(Known::Decimal), None) => out.variable_decimal(&[0], 1),
+        (None, _) if is_variable_decimal(message) => out.variable_decimal(&[0], 1),
         (Some(Known::Json), _) => out.null(),
         (Some(_), _) => value(field, &kind.default_value(), out)?,
         _ if out.is_example_full() || outer.contains(message) => out.null(),

@@ -22,6 +22,27 @@ const ORDER: &str = r##"{"type": "object", "required": ["id"], "additionalProper
     "parent": {"oneOf": [{"type": "null"}, {"$ref": "#"}]}}, "$defs": {"day": {"type": "string", "format": "date"}}}"##;
 
 #[test]
+fn the_types_of_connect_and_debezium_keep_their_meaning() {
+    let decimal = json!({"type": "number", "title": "org.apache.kafka.connect.data.Decimal", "connect.parameters": {"scale": "2"}});
+    let named = |kind: &str, name: &str| json!({"type": kind, "title": format!("io.debezium.{name}")});
+    for (field, value, decoded, column) in [
+        (decimal.clone(), r#""B8Y=""#, "19.90", "decimal(38,2)"),
+        (decimal, "19.9", "19.9", "decimal(38,2)"),
+        (named("object", "data.VariableScaleDecimal"), r#"{"scale":1,"value":"/w=="}"#, "-0.1", "decimal"),
+        (named("integer", "time.Date"), "1", r#""1970-01-02""#, "date"),
+        (named("integer", "time.MicroTimestamp"), "null", "null", "timestamp"),
+        (json!({"type": "string", "connect.type": "bytes"}), r#""AA==""#, r#""AA==""#, "binary"),
+    ] {
+        let schema = schema(json!({"type": "object", "properties": {"a": {"oneOf": [{"type": "null"}, field]}}}));
+        let value = format!(r#"{{"a":{value}}}"#);
+        let text = ::columns::Reader::default().typed_key(&schema, value.as_bytes());
+        assert_eq!(text, Ok(format!(r#"{{"a":{decoded}}}"#)));
+        let found = columns(&schema, value.as_bytes());
+        assert!(found.starts_with(&format!("a {column}")), "{found}");
+    }
+}
+
+#[test]
 fn an_invalid_schema_is_rejected_with_the_place() {
     for (text, expected) in [
         (r#"{}, "a": {}"#, "not valid JSON"),

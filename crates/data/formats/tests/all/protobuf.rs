@@ -86,6 +86,16 @@ fn normalization_ignores_each_order_without_meaning() {
 }
 
 #[test]
+fn a_decimal_of_debezium_without_a_fixed_scale_is_a_number() {
+    let schema = proto3(
+        "message A { VariableScaleDecimal a = 1; message VariableScaleDecimal { int32 scale = 1; bytes value = 2; } }",
+    );
+    let bytes = [0, 10, 5, 8, 1, 18, 1, 15];
+    assert_eq!(Reader::default().typed_key(&schema, &bytes).unwrap(), r#"{"a":1.5}"#);
+    assert!(columns(&schema, &bytes).starts_with("a decimal"));
+}
+
+#[test]
 fn text_and_descriptor_have_one_identity_and_lose_nothing() {
     let old = r#"message A { reserved 5, 7 to 9; reserved "x"; extensions 100 to max; message Early {}
         repeated group G = 2 { required bytes b = 1 [default = "\001\""]; } optional double d = 3 [default = -inf, json_name = "D"];

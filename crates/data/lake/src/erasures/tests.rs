@@ -89,4 +89,11 @@ async fn an_erasure_stays_until_each_broker_answers_without_it() {
 
     responses.lock().erasures[0] = DescribeErasuresResponse::default();
     assert_eq!(count_after_fetch(&mut late, &shared).await, 0, "it has expired");
+
+    let request =
+        ErasureRecord { erasure_id: Uuid([2; 16]), time_ms: Utc::now().timestamp_millis(), ..Default::default() };
+    responses.lock().erasures[0].erasures.push(DescribedErasure { request, ..Default::default() });
+    assert_eq!(count_after_fetch(&mut current, &shared).await, 1);
+    responses.lock().metadata.brokers.remove(0);
+    assert_eq!(count_after_fetch(&mut late, &shared).await, 1, "a broker that the late one does not list has it");
 }

@@ -1,12 +1,14 @@
 //! The metadata file of a table, with the lake's progress in the summary of each snapshot.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::schema::Schema;
+use crate::table::losses::Losses;
 
 /// The variable part of a metadata file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -122,6 +124,19 @@ pub struct Progress {
     /// The number of batches in or before which compaction or an erasure had removed records.
     #[serde(default)]
     pub gaps: u64,
+    /// No record before a partition's position has a later timestamp. It lacks the partitions that earlier versions began to read.
+    #[serde(default)]
+    pub timestamps_max: BTreeMap<i32, i64>,
+    #[serde(default, skip_serializing_if = "Losses::is_empty")]
+    pub losses: Losses,
+}
+
+impl Progress {
+    /// Notes that the log no longer has the records that the lake has read at these offsets.
+    pub fn lose(&mut self, partition: i32, offsets: Range<i64>) {
+        let timestamp_max = self.timestamps_max.get(&partition).copied().unwrap_or(i64::MAX);
+        self.losses.add(partition, offsets, timestamp_max);
+    }
 }
 
 /// The next offset to read, and the leader epoch of the record before it. Positions increase even if the broker truncates the log.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use client::Aborted;
+use client::{Aborted, Connection};
 use protocol::Records;
 use protocol::messages::fetch_response::PartitionData;
 use protocol::records::{BatchError, BatchHeader, Batches, Header, Record, RecordRef, RecordRefs, open_batch, verify};
@@ -37,6 +37,8 @@ pub struct Cursor {
     /// When each partition last delivered a batch, counted in batches.
     turns: BTreeMap<i32, u64>,
     batches: u64,
+    /// For each partition, the connection on which its log has agreed with `progress`.
+    pub(super) compared: BTreeMap<i32, Connection>,
 }
 
 impl Cursor {
@@ -46,7 +48,9 @@ impl Cursor {
             warn!(
                 "the topic was deleted and created again. The table keeps its rows, so `_partition` and `_offset` can repeat"
             );
-            progress.partitions.clear();
+            for (partition, position) in std::mem::take(&mut progress.partitions) {
+                progress.lose(partition, 0..position.offset);
+            }
         }
         progress.topic_id = topic_id;
         Cursor {
@@ -58,11 +62,37 @@ impl Cursor {
             ends: Offsets::new(),
             turns: BTreeMap::new(),
             batches: 0,
+            compared: BTreeMap::new(),
         }
     }
 
     pub fn position(&self, partition: i32) -> Position {
         self.progress.partitions.get(&partition).copied().unwrap_or(Position { epoch: -1, offset: 0 })
+    }
+
+    fn set_position(&mut self, partition: i32, position: Position) {
+        if self.progress.partitions.insert(partition, position).is_none() {
+            self.progress.timestamps_max.insert(partition, -1);
+        }
+    }
+
+    /// Returns the lowest timestamp that no record before the position has, unless the log has another history.
+    pub fn unread_timestamp(&self, partition: i32) -> Option<i64> {
+        let read = self.progress.timestamps_max.get(&partition).filter(|read| **read >= 0)?;
+        read.checked_add(1)
+    }
+
+    /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1.
+    pub fn compare(&mut self, partition: i32, offset: i64) -> Result<()> {
+        let position = self.position(partition);
+        if (0..position.offset).contains(&offset) {
+            return self.rewind(partition, Position { offset, ..position });
+        }
+        Ok(())
+    }
+
+    fn raise_timestamp(&mut self, partition: i32, timestamp: i64) {
+        self.progress.timestamps_max.entry(partition).and_modify(|known| *known = timestamp.max(*known));
     }
 
     /// Returns a number that is lower for partitions that have waited longer.
@@ -114,7 +144,7 @@ impl Cursor {
         }
         self.ends.insert(partition, data.last_stable_offset);
         // From now on, deleted offsets count as skipped, even if the partition is still empty.
-        self.progress.partitions.insert(partition, self.position(partition));
+        self.set_position(partition, self.position(partition));
         let Records::Bytes(bytes) = data.records else { return Ok(()) };
         let added = self.add_batches(partition, &bytes, Aborted::new(true, data.aborted_transactions));
         added.map_err(|why| LakeError::Batch { partition, offset: self.position(partition).offset, why })
@@ -145,7 +175,12 @@ impl Cursor {
             if next > from {
                 let is_whole = i64::from(header.records_count)
                     >= header.next_offset().saturating_sub(header.base_offset.min(from));
-                self.progress.gaps += u64::from(!is_whole);
+                self.raise_timestamp(partition, header.max_timestamp);
+                if !is_whole {
+                    self.progress.gaps += 1;
+                    // Another replica can still have the compacted records.
+                    self.raise_timestamp(partition, chrono::Utc::now().timestamp_millis());
+                }
                 self.progress.partitions.insert(partition, Position { epoch, offset: next });
                 self.batches += 1;
                 self.turns.insert(partition, self.batches);
@@ -201,7 +236,7 @@ impl Cursor {
             self.progress.skipped_offsets += start - offset;
         }
         self.ends.insert(partition, end);
-        self.progress.partitions.insert(partition, Position { epoch: -1, offset: offset.max(start) });
+        self.set_position(partition, Position { epoch: -1, offset: offset.max(start) });
         Ok(())
     }
 
@@ -216,6 +251,7 @@ impl Cursor {
             to.offset
         );
         self.progress.truncated_offsets += lost;
+        self.progress.lose(partition, to.offset..to.offset + lost);
         Err(LakeError::Truncated(partition))
     }
 }
@@ -259,6 +295,22 @@ mod tests {
             PartitionData { diverging_epoch: EpochEndOffset { epoch: 2, end_offset: 90 }, ..PartitionData::default() };
         assert!(matches!(cursor.add(data), Err(LakeError::Truncated(0))));
         assert_eq!((cursor.position(0), cursor.progress.truncated_offsets), (Position { epoch: 2, offset: 90 }, 10));
+    }
+
+    #[test]
+    fn a_newer_record_before_the_position_shows_another_history_with_the_same_epoch() {
+        let mut builder = BatchBuilder::new(0, Compression::None);
+        for timestamp in [5, 9, 7] {
+            builder.push(timestamp, None, None, &[]);
+        }
+        let mut cursor = Cursor::new(Progress::default(), "a".into(), 10_000);
+        cursor.add(PartitionData { records: Records::Bytes(builder.build()), ..PartitionData::default() }).unwrap();
+        assert_eq!((cursor.unread_timestamp(0), at(100).unread_timestamp(0)), (Some(10), None));
+        assert!(cursor.compare(0, -1).is_ok() && cursor.compare(0, 3).is_ok());
+        assert!(matches!(cursor.compare(0, 1), Err(LakeError::Truncated(0))));
+        let is_lost = |(offset, timestamp)| cursor.progress.losses.can_include(0, offset, timestamp);
+        assert_eq!([(0, 5), (1, 9), (2, 7), (2, 10), (3, 7)].map(is_lost), [false, true, true, false, false]);
+        assert_eq!(cursor.position(0).offset, 1);
     }
 
     #[test]

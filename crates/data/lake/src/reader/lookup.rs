@@ -84,7 +84,7 @@ impl Lookup {
                 Decoded::Unknown(why) if !std::mem::replace(&mut self.has_warned[part as usize], true) => {
                     warn!(
                         "some {part}s seem to have a schema id, but stay binary: {why}. Existing rows do not change. \
-                         To decode them too, delete the table with `yeoul lake drop`, while the topic still has their records"
+                         To decode them too, delete the table with `yeoul lake drop`. That loses the rows that the topic lacks"
                     );
                 }
                 Decoded::Unknown(_) | Decoded::Plain => {}

@@ -9,7 +9,7 @@ use columns::{MILLIS, Profile, Reader};
 use parquet::errors::Result;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use protocol::Uuid;
-use protocol::messages::ErasureRecord;
+use protocol::messages::{ErasureEntry, ErasureRecord};
 use protocol::records::{ErasedRecords, UNSEEN, key_hash};
 
 use super::Row;
@@ -67,6 +67,29 @@ struct History {
     timestamp_max: i64,
 }
 
+impl History {
+    /// Returns the rows of an entry's key that are older than the entry. Those that the log has lost can have higher offsets.
+    fn before(entry: &ErasureEntry, request: &ErasureRecord, progress: &Progress) -> Vec<History> {
+        let is_whole_key = entry.timestamp == UNSEEN;
+        if progress.topic_id != request.topic_id.to_string() {
+            // After the topic was created again, a low offset does not show that a row is older than the erasure.
+            let offset_max = if is_whole_key { i64::MAX } else { entry.offset };
+            return vec![History { offset_max, timestamp_max: request.time_ms }];
+        }
+        // The lake may not have noticed a loss yet.
+        let position = progress.partitions.get(&entry.partition);
+        let are_all_older = position.is_some_and(|it| (0..entry.leader_epoch).contains(&it.epoch));
+        let offset_max = if are_all_older { i64::MAX } else { entry.offset };
+        let mut histories = vec![History { offset_max, timestamp_max: i64::MAX }];
+        if let Some((offset_max, timestamp_max)) = progress.losses.last(entry.partition)
+            && (is_whole_key || entry.timestamp > timestamp_max)
+        {
+            histories.push(History { offset_max, timestamp_max });
+        }
+        histories
+    }
+}
+
 /// The stored rows that some erasures name.
 #[derive(Default)]
 pub struct ErasedRows {
@@ -80,19 +103,17 @@ pub struct ErasedRows {
 impl ErasedRows {
     /// Adds an erasure for a table that has this progress and profile.
     pub fn add(&mut self, request: &ErasureRecord, progress: &Progress, profile: &Profile) {
-        // After the topic was created again, a low offset does not show that a row is older than the erasure.
-        let repeats = progress.topic_id != request.topic_id.to_string();
-        let (topic_id, timestamp_max) = (request.topic_id, if repeats { request.time_ms } else { i64::MAX });
         for entry in &request.entries {
             let timestamp = Some(entry.timestamp).filter(|it| *it != -1 && MILLIS.contains(it));
             let row = (entry.timestamp != UNSEEN).then_some((entry.offset, entry.partition, timestamp));
             self.named.extend(row);
             let unwrapped = if profile.keeps_envelopes { Uuid::ZERO } else { entry.table_key_hash };
             for hash in [entry.key_hash, unwrapped].into_iter().filter(|hash| !hash.is_zero()) {
-                let history = History { offset_max: entry.offset, timestamp_max };
-                self.histories.entry((entry.partition, hash)).or_default().push(history);
-                let end = self.history_ends.entry(topic_id).or_default();
-                *end = entry.offset.max(*end);
+                for history in History::before(entry, request, progress) {
+                    let end = self.history_ends.entry(request.topic_id).or_default();
+                    *end = history.offset_max.max(*end);
+                    self.histories.entry((entry.partition, hash)).or_default().push(history);
+                }
             }
         }
     }

@@ -101,9 +101,14 @@ impl<'a> Shredder<'a> {
             Err(why) => return row.error = Some(why),
         };
         let (record, value) = (row.id(), row.value());
-        let parsed = if self.reads_json { row.parse(&mut self.reader, profile, changes) } else { None };
+        let follows_debezium = self.is_upsert && !profile.keeps_envelopes;
+        // Without schemas, Connect writes a flattened delete event in this way.
+        let is_null = follows_debezium && value.is_some_and(|value| &value[..] == b"null");
+        let parsed = if self.reads_json && !is_null { row.parse(&mut self.reader, profile, changes) } else { None };
         let effect = match &parsed {
+            Some(Ok(parsed)) if follows_debezium && parsed.is_flat_delete() => Effect::Delete,
             Some(Ok(parsed)) => parsed.effect,
+            _ if is_null => Effect::Delete,
             _ => row.value().map_or(Effect::Delete, |_| Effect::Put),
         };
         let (rest, raw_value, label) = match parsed {

@@ -2,8 +2,11 @@
 //!
 //! Compaction removes a record only if its key has a newer record. So if the topic lacks the record of a row, and the row is still
 //! current after the lake has read to the end again, that newer record was a tombstone.
+//!
+//! This does not hold for a record that the broker has lost. Its row is the last copy, and stays until its key changes.
 
 use super::keys::{Keys, Origin};
+use crate::iceberg::metadata::Progress;
 use crate::reader::Offsets;
 
 /// A comparison of a table's rows with the offsets that the topic still has.
@@ -12,14 +15,18 @@ pub struct Audit {
     rows: Vec<(i32, i64, bool)>,
     /// The audit covers this many gaps of the table's progress.
     pub gaps: u64,
+    /// The audit is void if the log loses further offsets.
+    pub truncated_offsets: i64,
+    /// Whether the record of a row is outside of the log's offsets.
+    pub has_unchecked_rows: bool,
 }
 
 impl Audit {
-    pub fn new(keys: &Keys, gaps: u64) -> Audit {
+    pub fn new(keys: &Keys, progress: &Progress) -> Audit {
         let mut rows = Vec::from_iter(keys.origins().map(|it| (it.partition, it.offset, true)));
         rows.sort_unstable();
         rows.dedup();
-        Audit { rows, gaps }
+        Audit { rows, gaps: progress.gaps, truncated_offsets: progress.truncated_offsets, has_unchecked_rows: false }
     }
 
     fn find(&self, partition: i32, offset: i64) -> Option<usize> {
@@ -32,16 +39,16 @@ impl Audit {
         }
     }
 
-    /// Ends the reading of these ranges. Returns whether they have covered all rows.
-    pub fn finish(&mut self, starts: &Offsets, ends: &Offsets) -> bool {
+    /// Ends the reading of these ranges.
+    pub fn finish(&mut self, starts: &Offsets, ends: &Offsets) {
         self.rows.retain(|(.., is_missing)| *is_missing);
         let missing = self.rows.len();
         self.rows
             .retain(|(at, offset, _)| starts.get(at).zip(ends.get(at)).is_some_and(|(a, b)| (a..b).contains(&offset)));
-        self.rows.len() == missing
+        self.has_unchecked_rows = self.rows.len() < missing;
     }
 
-    /// Whether compaction has removed the record of a row. Call it after [`Audit::finish`].
+    /// Whether the topic lacks the record of a row. Call it after [`Audit::finish`].
     pub fn lacks(&self, row: Origin) -> bool {
         self.find(row.partition, row.offset).is_some()
     }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::deletes::{Deletes, Moves, State};
 use super::{Effect, Slot};
 use crate::rows::erasure::RowId;
+use crate::table::losses::Losses;
 
 /// A deleted key defeats the late records of other partitions for this long, if memory allows.
 const DELETED_KEPT_MS: i64 = 60 * 60_000;
@@ -16,12 +17,16 @@ const DELETED_KEPT_MS: i64 = 60 * 60_000;
 /// The record of a row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Origin {
-    timestamp: i64,
+    pub timestamp: i64,
     pub partition: i32,
     pub offset: i64,
 }
 
 impl Origin {
+    pub fn can_be_in(self, losses: &Losses) -> bool {
+        losses.can_include(self.partition, self.offset, self.timestamp)
+    }
+
     /// Whether this record is newer than a record that the lake has read before it.
     fn supersedes(self, earlier: Origin) -> bool {
         self.partition == earlier.partition || self > earlier

@@ -1,5 +1,6 @@
 //! Reads a topic a second time for an [`Audit`].
 
+use columns::property::COMPLETE_AS_OF;
 use tracing::info;
 
 use super::{Moment, SHORT_PAUSE, Session, Worker, sleep};
@@ -17,7 +18,12 @@ impl Worker {
         settings: &Settings,
         complete: Option<Moment>,
     ) -> Result<()> {
-        let audit = complete.and_then(|_| session.tables.settle(session.audit.take(), &session.cursor.progress));
+        // An idle table has not stored this time.
+        if let Some(earlier) = self.status.borrow().complete_as_of {
+            session.tables.set_property(COMPLETE_AS_OF, earlier.text());
+        }
+        let audit =
+            complete.and_then(|_| session.tables.settle(session.audit.take(), &session.cursor.progress, settings));
         self.commit(session, settings, complete.filter(|_| audit.is_none())).await?;
         if let Some(audit) = audit {
             session.audit = self.audit(audit, session, settings).await?;
@@ -43,9 +49,7 @@ impl Worker {
                 sleep(SHORT_PAUSE).await;
             }
         }
-        if !audit.finish(&self.reader.starts().await?, &ends) {
-            session.tables.doubt_old_rows(settings);
-        }
+        audit.finish(&self.reader.starts().await?, &ends);
         Ok(Some(audit))
     }
 }

@@ -103,8 +103,8 @@ impl Maintained {
             self.set_schema(converted.schema.clone())?;
             rows = &mut rows[converted.consumed..];
             if let Some(upserts) = &mut self.upserts {
-                self.staged
-                    .extend(upserts.stage(converted, self.columns.profile.stores_after, &mut self.writer).await?);
+                let may_be_debezium = !self.columns.profile.keeps_envelopes;
+                self.staged.extend(upserts.stage(converted, may_be_debezium, &mut self.writer).await?);
             } else if converted.group.rows > 0 {
                 let file = self.open.take().map_or_else(|| FileWriter::new(self.writer.table.metadata.schema()), Ok)?;
                 self.open.insert(file).write(&converted.group)?;
@@ -405,7 +405,11 @@ fn advance(progress: &mut Progress, topic_id: &str, row: &Row) -> bool {
         *progress = Progress { topic_id: topic_id.to_owned(), ..Progress::default() };
     }
     let after = Position { epoch: row.epoch, offset: row.record.offset.saturating_add(1) };
-    let is_new = progress.partitions.get(&row.partition).is_none_or(|known| after > *known);
+    let timestamp_max = progress.timestamps_max.entry(row.partition).or_insert(row.record.timestamp);
+    // A broker that starts from an old copy of its files repeats positions.
+    let is_later = row.record.timestamp > *timestamp_max;
+    *timestamp_max = row.record.timestamp.max(*timestamp_max);
+    let is_new = is_later || progress.partitions.get(&row.partition).is_none_or(|known| after > *known);
     if is_new {
         progress.partitions.insert(row.partition, after);
     }

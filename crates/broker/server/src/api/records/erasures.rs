@@ -139,6 +139,9 @@ impl Forwardable for ConfirmErasureRequest {
         }
         let (requester, now_ms) = (requester(broker, call), broker.node.host.clock.now_ms());
         let decided = broker.node.change(|context, _| match new_table(self) {
+            Some(_) if self.skips_table => {
+                controller::Decision::unchanged(controller::find_location(context.image, &self.location))
+            }
             Some(topic) => {
                 let decision =
                     controller::register_table(context.image, context.config, topic, &self.location, requester);
@@ -159,6 +162,9 @@ impl Forwardable for ConfirmErasureRequest {
 
     /// The lake must also start while the controller is down, or runs Apache Kafka.
     async fn delegate(&self, broker: &Broker, call: &Call) -> ConfirmErasureResponse {
+        if new_table(self).is_some() && self.skips_table {
+            return controller::find_location(&broker.node.published().image, &self.location);
+        }
         let register = |topic| {
             controller::register_table(
                 &broker.node.published().image,

@@ -94,6 +94,7 @@ impl Maintained {
         }
         if let Some(upserts) = self.upserts.as_mut().filter(|_| !affected.is_empty()) {
             upserts.replace(&rewritten, &mut self.writer)?;
+            upserts.audit_again_after_erasure();
         }
         let rewritten = rewritten.into_iter().map(|it| it.file).filter(|file| file.rows > 0).collect();
         self.writer.change(|table| table.erase(&affected, rewritten, now_ms()));

@@ -20,6 +20,7 @@ use crate::rows::file::FileWriter;
 use crate::rows::toast::{Incomplete, incomplete_columns};
 use crate::rows::{Converted, positions};
 use crate::settings::{Format, Settings};
+use crate::table::losses::Losses;
 use crate::upsert::Slot;
 use crate::upsert::audit::Audit;
 use crate::upsert::deletes::{Deletes, Moves};
@@ -31,7 +32,13 @@ use crate::writer::Writer;
 const STATE: &str = "yeoul.upsert-state";
 
 const REFILL: &str = "`yeoul lake drop --topic TOPIC --location LOCATION --execute` deletes the table. \
-     The lake then fills it again with the records that the topic still has";
+     The lake then fills it again from the topic. That loses each row whose record the topic lacks, so export the table first";
+const ONLY_COPY: &str = "These rows stay until their keys change. The table can have their only copy, \
+     so export it and produce the rows again if consumers need them";
+const VANISHED: &str = "the topic lacks the records of some rows, although no tombstone has had the time to expire. \
+     The broker lost them, or their keys were deleted under an earlier cleanup.policy or delete.retention.ms";
+const WHOLE_EVENTS: &str = "the rows seem to be change events of Debezium, so deleted rows can remain. Set \
+     yeoul.table.envelope=debezium for the rows of the source table, or yeoul.table.envelope=none to keep the events";
 const FROZEN_MODE: &str = "the table has rows, so it ignores the change of yeoul.table.mode or yeoul.table.envelope";
 const MISSED: &str =
     "the broker deleted records before the lake read them, so the table can also have outdated or deleted rows";
@@ -49,6 +56,12 @@ struct Saved {
     /// Whether offsets can name the records of an earlier topic.
     is_recreated: bool,
     may_lack_tombstones: bool,
+    /// The records that an audit has missed although no tombstone can have vanished, as after an accepted loss.
+    #[serde(default)]
+    vanished: Losses,
+    /// Whether the last audit has found the row of such a record.
+    #[serde(default)]
+    has_vanished_rows: bool,
     /// The columns that have had Debezium's placeholder.
     incomplete_columns: BTreeSet<String>,
     has_tie: bool,
@@ -57,8 +70,9 @@ struct Saved {
 
 impl Saved {
     fn warnings(&self, progress: &Progress) -> Vec<String> {
-        let differences = [(self.is_recreated, RECREATED), (progress.truncated_offsets > 0, LOST)];
-        let differences = differences.into_iter().filter(|it| it.0).map(|(_, text)| format!("{text}. {REFILL}"));
+        let differences = [(progress.truncated_offsets > 0, LOST), (self.has_vanished_rows, VANISHED)];
+        let differences = differences.into_iter().filter(|it| it.0).map(|(_, text)| format!("{text}. {ONLY_COPY}"));
+        let differences = differences.chain(self.is_recreated.then(|| format!("{RECREATED}. {REFILL}")));
         let incomplete = self.incomplete_columns.iter().map(|name| {
             format!(
                 "the column `{name}` can contain Debezium's placeholder for a large value that PostgreSQL did not log. \
@@ -100,10 +114,15 @@ impl Upserts {
     }
 
     /// Applies converted rows with the table's current schema, and returns their file.
-    pub async fn stage(&mut self, new: Converted, is_debezium: bool, writer: &mut Writer) -> Result<Option<DataFile>> {
+    pub async fn stage(
+        &mut self,
+        new: Converted,
+        may_be_debezium: bool,
+        writer: &mut Writer,
+    ) -> Result<Option<DataFile>> {
         let (Converted { schema, mut group, effects, .. }, path) = (new, writer.table.names.data_file());
         let applied = self.keys.apply(&effects, &path, &mut self.deletes);
-        let mut incomplete = if is_debezium { Incomplete::take(&schema, &mut group, &applied) } else { Vec::new() };
+        let mut incomplete = if may_be_debezium { Incomplete::take(&schema, &mut group, &applied) } else { Vec::new() };
         for file in BTreeSet::from_iter(incomplete.iter().flat_map(Incomplete::files)).range(..applied.file) {
             let content = writer.read_file(self.deletes.path(*file)).await?;
             incomplete.iter_mut().try_for_each(|column| column.read(*file, &content))?;
@@ -111,7 +130,7 @@ impl Upserts {
         }
         incomplete.into_iter().for_each(|column| column.finish(&mut group, &applied));
         group.retain_rows(&schema.fields, &applied.kept);
-        if is_debezium {
+        if may_be_debezium {
             self.saved.incomplete_columns.extend(incomplete_columns(&schema, &group).into_iter().map(str::to_owned));
         }
         if group.rows == 0 {
@@ -126,6 +145,33 @@ impl Upserts {
     fn check_copies(&mut self, progress: &Progress) {
         self.saved.has_copied_across_gap |=
             std::mem::take(&mut self.has_copied) && self.saved.audited_gaps != progress.gaps;
+    }
+
+    /// Deletes the rows whose records only a tombstone can have removed. `is_late` says whether the lake can have missed one.
+    fn apply_audit(&mut self, audit: &Audit, progress: &Progress, is_late: bool) {
+        let Upserts { keys, deletes, saved, .. } = self;
+        // Earlier versions did not store which records are lost.
+        let has_unknown_losses = progress.losses.is_empty() && (saved.is_recreated || progress.truncated_offsets > 0);
+        let is_lost = |row: Origin| has_unknown_losses || row.can_be_in(&progress.losses);
+        let is_missing = |row: Origin| audit.lacks(row) && !is_lost(row);
+        if is_late {
+            keys.delete_if(|row| is_missing(row) && !row.can_be_in(&saved.vanished), deletes);
+        }
+        saved.has_vanished_rows = false;
+        for row in keys.origins().filter(|row| is_missing(*row)) {
+            saved.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
+            saved.has_vanished_rows = true;
+        }
+        let has_unchecked_rows = audit.has_unchecked_rows || saved.has_vanished_rows || keys.origins().any(is_lost);
+        saved.may_lack_tombstones |= is_late && has_unchecked_rows;
+        saved.audited_gaps = audit.gaps;
+    }
+
+    /// The broker hides erased records before the lake knows their erasure, so they can seem lost.
+    pub fn audit_again_after_erasure(&mut self) {
+        if self.saved.has_vanished_rows {
+            self.saved.audited_gaps = 0;
+        }
     }
 
     /// Prepares the delete files of the next snapshot.
@@ -193,6 +239,7 @@ impl Maintained {
         let (saved, progress) = (self.upserts.as_ref().map(|upserts| &upserts.saved), self.writer.table.progress());
         let mut warnings = saved.map(|saved| saved.warnings(&progress)).unwrap_or_default();
         warnings.extend(self.ignores_mode.then(|| format!("{FROZEN_MODE}. {REFILL}")));
+        warnings.extend(self.has_whole_events().then(|| WHOLE_EVENTS.to_owned()));
         let missed = saved.filter(|saved| saved.may_lack_tombstones || progress.skipped_offsets > 0);
         let missed = missed.map(|_| format!("{MISSED}. {REFILL}"));
         warnings
@@ -212,6 +259,13 @@ impl Maintained {
             properties.extend(value.map(|value| (key.to_owned(), value)));
         }
         has_changed
+    }
+
+    fn has_whole_events(&self) -> bool {
+        let fields = &self.writer.table.metadata.schema().fields;
+        let has_column = |name: &str| fields.iter().any(|field| field.name == name);
+        let is_automatic = !self.columns.profile.stores_after && !self.columns.profile.keeps_envelopes;
+        self.upserts.is_some() && is_automatic && ["op", "after", "source"].into_iter().all(has_column)
     }
 
     /// Retention deletes whole files, which have an arbitrary part of the keys in an upsert table.
@@ -245,28 +299,28 @@ impl Tables {
 
     /// Ends an audit, after the lake has read to the end of the topic again and has staged these records.
     /// Returns the next audit if the table can still lack a tombstone. Otherwise, the table is complete.
-    pub fn settle(&mut self, done: Option<Audit>, progress: &Progress) -> Option<Audit> {
-        self.records.upserts.as_mut()?.check_copies(progress);
-        let Upserts { keys, deletes, saved, .. } = self.records.upserts.as_mut()?;
-        if let Some(done) = done {
-            keys.delete_if(|row| !saved.is_recreated && done.lacks(row), deletes);
-            (saved.audited_gaps, self.records.has_new_properties) = (done.gaps, true);
+    pub fn settle(&mut self, done: Option<Audit>, progress: &Progress, settings: &Settings) -> Option<Audit> {
+        let is_late = self.can_have_missed_tombstones(settings);
+        let upserts = self.records.upserts.as_mut()?;
+        upserts.check_copies(progress);
+        if let Some(done) = done.filter(|done| done.truncated_offsets == progress.truncated_offsets) {
+            upserts.apply_audit(&done, progress, is_late);
+            self.records.has_new_properties = true;
         }
+        let Upserts { keys, deletes, saved, .. } = upserts;
         if saved.audited_gaps != progress.gaps {
-            return Some(Audit::new(keys, progress.gaps));
+            return Some(Audit::new(keys, progress));
         }
         deletes.release_tombstones();
         keys.sweep(self.shared.keys_max, now_ms());
         None
     }
 
-    /// An audit cannot check rows from before the start of the log. They are right unless a tombstone had the time to vanish.
-    pub fn doubt_old_rows(&mut self, settings: &Settings) {
+    /// Whether a tombstone had the time to vanish since the table was last complete.
+    fn can_have_missed_tombstones(&self, settings: &Settings) -> bool {
         let complete = self.records.writer.table.metadata.properties.get(COMPLETE_AS_OF);
         let complete_ms = complete.and_then(|it| DateTime::parse_from_rfc3339(it).ok()).map(|it| it.timestamp_millis());
         let is_late = complete_ms.is_none_or(|since_ms| now_ms() - since_ms >= settings.tombstone_retention_ms);
-        if let Some(upserts) = &mut self.records.upserts {
-            upserts.saved.may_lack_tombstones |= settings.is_compacted && is_late;
-        }
+        settings.is_compacted && is_late
     }
 }

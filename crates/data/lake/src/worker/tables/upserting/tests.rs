@@ -10,7 +10,7 @@ use super::*;
 use crate::erasures::purge;
 use crate::iceberg::manifest::decode_list;
 use crate::iceberg::metadata::{Position, Snapshot};
-use crate::reader::Topic;
+use crate::reader::{Cursor, Topic};
 use crate::rows::Row;
 use crate::rows::erasure::Erasure;
 use crate::store::Store;
@@ -95,7 +95,7 @@ impl Lake {
     async fn complete(&mut self) {
         self.read(0).await;
         self.read(1).await;
-        assert!(self.tables.settle(None, &self.progress).is_none());
+        assert!(self.tables.settle(None, &self.progress, &self.settings).is_none());
         self.commit().await;
     }
 
@@ -142,6 +142,34 @@ impl Lake {
         for path in store.all_files(store.location()).await.unwrap().keys().filter(|it| it.ends_with(".parquet")) {
             assert!(parquet(path).iter().all(|row| row.get("_key").is_none_or(|it| it != key)));
         }
+    }
+
+    /// Restarts after a gap, when partition 0 has only the records at these offsets.
+    async fn audit(&mut self, offsets: &[i64], tombstone_retention_ms: i64) {
+        self.settings = Settings { is_compacted: true, tombstone_retention_ms, ..self.settings.clone() };
+        self.tables.set_property(COMPLETE_AS_OF, "2020-01-01T00:00:00Z".into());
+        self.progress.gaps += 1;
+        self.commit().await;
+        self.crash().await;
+        self.read(0).await;
+        let progress = self.tables.progress();
+        let mut audit = self.tables.settle(None, &progress, &self.settings).unwrap();
+        offsets.iter().for_each(|offset| audit.add_record(0, *offset));
+        audit.finish(&[(0, 0)].into(), &[(0, 100)].into());
+        assert!(self.tables.settle(Some(audit), &progress, &self.settings).is_none());
+        self.commit().await;
+    }
+
+    /// Partition 0 loses its records from an offset on, and gets these keys.
+    async fn restore(&mut self, end: i64, keys: &[&str]) {
+        self.progress.timestamps_max.insert(0, 99);
+        let mut cursor = Cursor::new(self.progress.clone(), TOPIC_ID.to_string(), 0);
+        assert!(cursor.reset(0, 0, end).is_err());
+        self.progress = cursor.progress;
+        self.log[0].truncate(end as usize);
+        keys.iter().for_each(|key| self.produce(0, key, "{}"));
+        self.log[0][end as usize..].iter_mut().for_each(|record| record.timestamp += 100);
+        self.complete().await;
     }
 
     fn column(&self, name: &str) -> Vec<String> {
@@ -308,16 +336,80 @@ async fn an_audit_deletes_only_the_rows_whose_records_vanished_without_a_success
     lake.commit().await;
     lake.crash().await;
     lake.read(0).await;
-    let mut audit = lake.tables.settle(None, &lake.tables.progress()).unwrap();
+    let mut audit = lake.tables.settle(None, &lake.tables.progress(), &lake.settings).unwrap();
     audit.add_record(0, 3);
-    assert!(!audit.finish(&[(0, 1)].into(), &[(0, 4)].into()));
-    lake.tables.doubt_old_rows(&lake.settings);
+    audit.finish(&[(0, 1)].into(), &[(0, 4)].into());
     lake.produce(0, "updated", "{}");
     lake.read(0).await;
-    assert!(lake.tables.settle(Some(audit), &lake.progress).is_none());
+    assert!(lake.tables.settle(Some(audit), &lake.progress, &lake.settings).is_none());
     lake.commit().await;
     assert_eq!(lake.column("_offset"), ["expired=0", "unchanged=3", "updated=4"]);
     assert!(lake.property(INCOMPLETE_REASON).contains(MISSED));
+}
+
+#[tokio::test]
+async fn an_audit_keeps_the_rows_of_an_earlier_history_and_still_finds_other_deleted_keys() {
+    let mut lake = Lake::new(99).await;
+    ["common", "lost1", "lost2", "lost3"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    lake.complete().await;
+    lake.restore(1, &["deleted", "new"]).await;
+    lake.audit(&[0, 1, 2], i64::MAX).await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), "");
+    assert_eq!(lake.property(WARNINGS), json!([format!("{LOST}. {ONLY_COPY}")]).to_string());
+    lake.audit(&[2], 0).await;
+    assert_eq!(lake.column("_offset"), ["lost1=1", "lost2=2", "lost3=3", "new=2"]);
+    assert!(lake.property(INCOMPLETE_REASON).contains(MISSED), "a lost key can have had a tombstone too");
+    lake.erase_key(1, "lost3").await;
+    assert_eq!(lake.column("_offset"), ["lost1=1", "lost2=2", "new=2"]);
+}
+
+#[tokio::test]
+async fn an_erased_key_loses_its_rows_before_the_lake_has_noticed_a_restore() {
+    let mut lake = Lake::new(9).await;
+    ["a", "b"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    lake.complete().await;
+    let key_hash = key_hash(TOPIC_ID, b"b");
+    lake.erase(1, vec![ErasureEntry { leader_epoch: 1000, timestamp: UNSEEN, key_hash, ..Default::default() }]).await;
+    assert_eq!(lake.column("_offset"), ["a=0"]);
+}
+
+#[tokio::test]
+async fn a_row_stays_if_its_record_vanishes_before_a_tombstone_can_expire() {
+    let mut lake = Lake::new(9).await;
+    ["damaged", "deleted", "intact"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    lake.complete().await;
+    lake.audit(&[1, 2], i64::MAX).await;
+    assert!(lake.property(WARNINGS).contains(VANISHED));
+    lake.audit(&[2], 0).await;
+    assert_eq!(lake.column("_offset"), ["damaged=0", "intact=2"]);
+}
+
+#[tokio::test]
+async fn flattened_events_delete_rows_and_keep_large_values() {
+    let schema = r#"{"type":"struct","optional":true,"fields":[{"field":"v","type":"string"}]}"#;
+    let wrapped_null = format!(r#"{{"schema":{schema},"payload":null}}"#);
+    for is_debezium in [false, true] {
+        let mut lake = Lake::new(99).await;
+        lake.settings.is_debezium = is_debezium;
+        for delete in ["null", &wrapped_null, r#"{"v":null,"__deleted":"true"}"#, r#"{"__deleted":true}"#] {
+            let key = delete.len().to_string();
+            lake.produce(0, &key, r#"{"v":"old"}"#);
+            lake.produce(0, &key, delete);
+        }
+        lake.produce(0, "kept", r#"{"v":"large","op":"d"}"#);
+        lake.produce(0, "kept", r#"{"v":"__debezium_unavailable_value","op":"t","__deleted":"false"}"#);
+        lake.complete().await;
+        assert_eq!((lake.column("v").concat(), lake.property(WARNINGS)), ("kept=large".into(), ""));
+        assert!(lake.tables.errors.is_none());
+    }
+}
+
+#[tokio::test]
+async fn whole_events_without_their_setting_cause_a_warning() {
+    let mut lake = Lake::new(9).await;
+    lake.produce(0, "a", r#"{"op":"c","after":{"v":1},"source":{"db":"shop"}}"#);
+    lake.complete().await;
+    assert!(lake.property(WARNINGS).contains(WHOLE_EVENTS));
 }
 
 #[tokio::test]
