@@ -1,10 +1,12 @@
 """The cost of schemas: python -m bench.schemas [unused] [validation] [conversion]
 
-`unused` and `validation` compare PAIRS (15) pairs of rounds. With OLD_YEOUL, `unused` takes that program for the start without a registry.
+`unused` and `validation` compare PAIRS (15) pairs of rounds. With OLD_YEOUL, `unused` takes that program for the start without a registry,
+and `conversion` compares its lake with the new one.
 It needs the packages of `tests/run schemas`. SCALE multiplies the sizes, and BENCH_DIR selects the disk. Exits with 1 if a target is missed.
 """
 
 import contextlib
+import functools
 import itertools
 import json
 import os
@@ -13,6 +15,7 @@ import shutil
 import statistics
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 import fastavro
 
@@ -95,8 +98,8 @@ def validation():
 
 def conversion():
     """Both topics have the same flights. Each round converts one topic with a new lake."""
-    def convert(topic):
-        with Lake(node, "--topics", topic) as lake:
+    def convert(topic, program=None):
+        with patch.dict(os.environ, YEOUL=program or yeoul_binary()), Lake(node, "--topics", topic) as lake:
             same(summary(lake.complete(topic))["total-records"], str(records))
             seconds = measure.process_cpu_seconds(lake.process.pid)
             check('"dep_delay"' in json.dumps(lake.metadata(topic)["schemas"]), "the fields are not columns")
@@ -113,6 +116,11 @@ def conversion():
             for left, value in zip(reversed(range(records)), itertools.cycle(map(encode, flights))):
                 producer.produce(topic, value)
                 check(left % 50_000 or not producer.flush(SECONDS_MAX), "the broker does not acknowledge the records")
+        if old := os.environ.get("OLD_YEOUL"):
+            for topic in ("json", "avro"):
+                pairs = in_turns(functools.partial(convert, topic), old, yeoul_binary())
+                yield report_ratio(f"{topic} to a table, old and new: CPU seconds per million records", pairs, 1.05)
+            return
         pairs = in_turns(convert, "json", "avro", 3)
     yield report_ratio("JSON and Avro to a table: CPU seconds per million records", pairs, 1)
 

@@ -19,6 +19,8 @@ AREAS = [
     "upserts",
     "values",
     "reports",
+    "meaning",
+    "public",
 ]
 
 if __name__ == "__main__":

@@ -97,8 +97,8 @@ class Reports(Upserts):
         for fields, lines in (("", '{"on":{}}\n{"off":{},"parts":[{"parts":[{"extra":{"k":"deep"}}]}]}'), ("int32 n = 1;", '{"on":{"n":3}}')):
             produce(self.shell, "arms", lines, f"--value-schema={self.proto('arms-value', text % fields)}")
             self.lake.complete("arms")
-        rows = self.duckdb.sql('select "on", off, parts[1].parts[1].extra.k from lake.topics.arms order by _offset').fetchall()
-        same(rows, [({"n": None}, None, None), (None, {"n": None}, "deep"), ({"n": 3}, None, None)])
+        rows = self.duckdb.sql('select "on".n, off.n, parts[1].parts[1].extra.k from lake.topics.arms order by _offset').fetchall()
+        same(rows, [(0, None, None), (None, 0, "deep"), (3, None, None)])
         same(len(self.lake.pyiceberg("arms").scan().to_arrow()), 3)
 
     def changes(self):

@@ -39,7 +39,7 @@ class Tables:
         newer["fields"][-1]["default"] = ""
         later = {**ORDER, "price": Decimal("0.001"), "day": date(2026, 3, 1), "note": "new"}
         send(self.producer, "orders", *(self.encode("orders-value", newer, {**later, "ratio": it}) for it in (math.nan, 1.0)))
-        rows = [(it["price"], it["day"], it.get("note"), None) for it in (ORDER, later, later)]
+        rows = [(it["price"], it["day"], it.get("note", ""), None) for it in (ORDER, later, later)]
         same(self.select("price, day, note, _rest", "orders"), rows)
         for condition in ("isnan(ratio)", "ratio > 2", "ratio = 'NaN'::double"):
             same((condition, self.select("_offset", "orders", condition)), (condition, [(1,)]))

@@ -185,7 +185,7 @@ impl<'a> Resolver<'a> {
         let (own, others) = (self.look_up(&record.members)?, self.others(id, record)?);
         let sources = self.sources(&own, &others)?;
         let by_name: HashMap<&str, &Member> = own.iter().map(|(_, member)| (member.name.as_str(), *member)).collect();
-        let mut fills = BTreeMap::new();
+        let (mut fills, mut is_renumbered) = (BTreeMap::new(), false);
         for (at, other) in others {
             let source = other.identities.iter().find_map(|it| sources.get(it.as_str()).copied());
             let has_default = |default: &Constant| !default.is_null() || fills.contains_key(&other.name);
@@ -193,7 +193,10 @@ impl<'a> Resolver<'a> {
             match (by_name.get(other.name.as_str()), source.map(Fill::Copy).or(default)) {
                 (Some(member), _) if member.identities == other.identities => {}
                 (Some(_), Some(Fill::Copy(source))) if self.members[source].name == other.name => {}
-                (Some(_), _) => self.warn(record, other, "has another number or meaning in some versions"),
+                (Some(_), _) => {
+                    is_renumbered = true;
+                    self.warn(record, other, "has another number or meaning in some versions");
+                }
                 (None, Some(Fill::Copy(_))) if record.only_warns => {
                     self.warn(record, other, "has another name in some versions")
                 }
@@ -203,6 +206,8 @@ impl<'a> Resolver<'a> {
                 (None, fill) => fills.extend(fill.map(|fill| (other.name.clone(), fill))),
             }
         }
+        // Connect numbers the columns by their position. After it has dropped one, an equal number means no rename.
+        fills.retain(|_, fill| !is_renumbered || matches!(fill, Fill::Default(_)));
         self.fills_left = self.fills_left.checked_sub(fills.len())?;
         let parents = by_name.values().filter(|member| !member.nested.is_empty());
         let nested = parents.map(|member| (member.name.clone(), member.nested.clone())).collect();

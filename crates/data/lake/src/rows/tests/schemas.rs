@@ -97,6 +97,12 @@ fn field_numbers_and_defaults_apply_in_lists_and_maps() {
 }
 
 #[test]
+fn shifted_numbers_are_no_rename() {
+    let (old, new) = (proto(1, "message M { int32 a = 1; int32 b = 2; }"), proto(2, "message M { int32 b = 1; }"));
+    assert_eq!(table_of(&[(&old, "{'a':1,'b':2}"), (&new, "{'b':3}")]).rows(), ["a=1 b=2", "b=3"]);
+}
+
+#[test]
 fn a_branch_has_its_name_and_only_its_own_defaults() {
     let with =
         |id, fields: &[(&str, &str)]| avro(id, &[("e", &format!("[{},{}]", record("A", &[]), record("B", fields)))]);
