@@ -40,6 +40,7 @@ def variants(registry, apicurio):
     return {
         "typed": (plain, {}),
         "plain": ({**plain, ".schemas.enable": "false"}, {"decimal.handling.mode": "string"}),
+        "cloud": (plain, {"value.converter": "io.debezium.converters.CloudEventsConverter"}),
         "avro": ({"": "io.confluent.connect.avro.AvroConverter", **confluent}, {}),
         # This converter drops the names of Debezium's own types. Without wrappers, it also writes null as 0.
         "protobuf": ({"": "io.confluent.connect.protobuf.ProtobufConverter", ".wrapper.for.nullables": "true", **confluent},
@@ -74,6 +75,8 @@ def prepare(broker, port, apicurio):
     """Creates the topics. Returns them, and the worker."""
     files = {}
     for (kind, (converter, own)), (shape, (envelope, transforms)) in itertools.product(variants(broker.registry.url, apicurio).items(), TRANSFORMS.items()):
+        if kind == "cloud" and shape != "events":
+            continue
         name = f"{kind}_{shape}"
         settings = {f"{part}.converter{key}": value for part in ("key", "value") for key, value in converter.items()}
         settings |= {**connector(port), "name": name, "topic.prefix": name, "slot.name": name, "topic.delimiter": "_", **own, **transforms}

@@ -1,5 +1,7 @@
 //! The change events of Debezium: `{"op": …, "after": …}`, or the flat rows that its transform `ExtractNewRecordState` makes of them.
 
+use std::ops::Range;
+
 use crate::json::{Document, Kind, Token};
 
 const NO_EVENT: &str =
@@ -18,14 +20,25 @@ pub enum Effect {
     Truncate,
 }
 
-/// A flat row can have a column `op`. CloudEvents and Apicurio's JSON wrap their events, and must not pass for rows.
+/// Returns where a value of Debezium's `CloudEventsConverter` has the text of its event.
+pub(crate) fn cloud_event_data(value: &Document) -> Option<Range<usize>> {
+    value.member(0, "specversion")?;
+    let data = value.token(value.member(0, "data")?);
+    (data.kind == Kind::Object).then_some(data.start..data.end)
+}
+
+fn has_object(value: &Document, name: &str) -> bool {
+    value.member(0, name).is_some_and(|index| value.token(index).kind == Kind::Object)
+}
+
+/// A flat row can have a column `op`. An event in an unknown wrapper, such as Apicurio's JSON, must not pass for a row.
 fn is_flat(value: &Document) -> bool {
     let has = |name| value.member(0, name).is_some();
-    let is_object = |name| value.member(0, name).is_some_and(|index| value.token(index).kind == Kind::Object);
+    let is_object = |name| has_object(value, name);
     let has_only_one_field = value.members(0).nth(1).is_none();
     let is_event = has("op") && (has("after") || has("before") || is_object("source") || has_only_one_field);
     let is_wrapped = || has("iodebeziumop") || is_object("payload") || value.source(0) == NULL_PAYLOAD;
-    !is_event && !is_object("after") && !is_wrapped()
+    !is_event && !is_object("after") && !is_object("before") && !is_wrapped()
 }
 
 /// Whether the transform has made this row of a delete event. A further transform can cast its mark to a boolean.
@@ -45,6 +58,9 @@ pub(crate) fn open<'a>(
         Some("c" | "u" | "r") => return Ok((after(event, tokens).ok_or(NO_EVENT)?, Effect::Put)),
         Some("d") => Effect::Delete,
         Some("t") => Effect::Truncate,
+        // The data of a CloudEvent has no `op`.
+        None if has_object(&event, "after") => return Ok((after(event, tokens).ok_or(NO_EVENT)?, Effect::Put)),
+        None if has_object(&event, "before") => Effect::Delete,
         _ if event.source(0) == NULL_PAYLOAD => Effect::Delete,
         _ => return Err(NO_EVENT),
     };

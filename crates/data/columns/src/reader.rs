@@ -135,6 +135,11 @@ impl Reader {
     ) -> Result<Parsed<'a>, &'static str> {
         let Reader { tokens, payload, value_schemas, after, .. } = self;
         let mut document = Document::parse(bytes, tokens)?;
+        if profile.stores_after
+            && let Some(data) = debezium::cloud_event_data(&document)
+        {
+            document = Document::parse(&bytes[data], tokens)?;
+        }
         let envelope = if profile.keeps_envelopes { None } else { value_schemas.open(&document) };
         if let Some(envelope) = &envelope {
             let (schema, index) = (envelope.schema.as_deref(), envelope.payload);

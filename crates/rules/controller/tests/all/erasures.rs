@@ -322,6 +322,13 @@ fn waiting_for(locations: &[&str]) -> TestCluster {
 }
 
 #[test]
+fn a_lake_can_ask_whether_its_location_has_had_a_table() {
+    let cluster = waiting_for(&["/lake"]);
+    let answer = |location| ErrorCode::from(controller::find_location(cluster.image(), location).error_code);
+    assert_eq!(["/lake", "/new"].map(answer), [ErrorCode::DuplicateResource, ErrorCode::None]);
+}
+
+#[test]
 fn each_registered_location_must_confirm_and_the_obstacle_names_the_missing_ones() {
     let cluster = &mut waiting_for(&["/lake", "/second"]);
     assert_eq!(["/stray", "/second", "/second"].map(|it| report(cluster, &at(it))), [1, 1, 0]);

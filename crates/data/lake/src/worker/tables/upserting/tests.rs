@@ -405,6 +405,18 @@ async fn flattened_events_delete_rows_and_keep_large_values() {
 }
 
 #[tokio::test]
+async fn cloud_events_are_change_events_and_an_unknown_wrapper_is_an_error() {
+    let mut lake = Lake::new(9).await;
+    lake.settings.is_debezium = true;
+    for (key, part) in [("a", "after"), ("b", "after"), ("a", "before")] {
+        lake.produce(0, key, &format!(r#"{{"specversion":"1.0","data":{{"{part}":{{"v":1}}}}}}"#));
+    }
+    lake.produce(0, "c", r#"{"schemaId":1,"payload":{"op":"d"}}"#);
+    lake.complete().await;
+    assert_eq!((lake.column("v").concat(), lake.tables.errors.is_some()), ("b=1".into(), true));
+}
+
+#[tokio::test]
 async fn whole_events_without_their_setting_cause_a_warning() {
     let mut lake = Lake::new(9).await;
     lake.produce(0, "a", r#"{"op":"c","after":{"v":1},"source":{"db":"shop"}}"#);
