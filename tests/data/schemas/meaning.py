@@ -62,8 +62,9 @@ class Meaning(Tables):
         # Now only the table knows the schema, and SQL starts with the table's columns.
         self.delete_records("mine", 1)
         for path in ("/topics/mine/table", "/sql?q=from+mine"):
-            self.admin.get(path).says("severance", "belongs only to other topics")
-            check(b"severance" not in Browser(self.broker, basic("alice")).get(path).says("harmless").body, f"{path} shows a foreign field")
+            whole, limited = (str(Browser(self.broker, basic(user)).api(path)) for user in ("admin", "alice"))
+            check("harmless" in limited and "severance" not in limited, limited)
+            check("severance" in whole and "belongs only to other topics" in whole, whole)
 
 
 @patch.dict(os.environ, PATH=f"{PACKAGES}:{os.environ['PATH']}")

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import re
 import subprocess
 import tarfile
 
@@ -77,6 +78,9 @@ class Public(Tables):
     def fhir(self):
         """With its descriptions, the schema exceeds the limit of 1 MiB."""
         schema = from_npm("@medplum/definitions", "4.5.2", "dist/fhir/r4/fhir.schema.json", object_hook=without_description)
+        # The package's own additions refer to types that it lacks.
+        for name in re.findall(r'"#/definitions/(\w+)"', json.dumps(schema)):
+            schema["definitions"].setdefault(name, {})
         observation = {"resourceType": "Observation", "code": {"coding": [{"code": "8867-4"}]}, "valueQuantity": {"value": 72.5}}
         patient = {"resourceType": "Patient", "name": [{"family": "Kim"}]}
         columns = "code.coding[1].code, valueQuantity.value, name[1].family"

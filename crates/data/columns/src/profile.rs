@@ -227,6 +227,10 @@ impl Node {
     fn observe(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
         let values = Values::of(document, index, depth);
         if self.values.join(values) != self.values {
+            // Earlier versions had a lower limit for the depth. The mixed columns of their tables must not change.
+            if self.values.has(OPAQUE) && values.has(ARRAY | OBJECT) {
+                return 0;
+            }
             self.widen(values, walk);
         }
         walk.is_irregular |= document.has_half_pair(index);
