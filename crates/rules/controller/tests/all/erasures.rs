@@ -324,7 +324,7 @@ fn waiting_for(locations: &[&str]) -> TestCluster {
 #[test]
 fn a_lake_can_ask_whether_its_location_has_had_a_table() {
     let cluster = waiting_for(&["/lake"]);
-    let answer = |location| ErrorCode::from(controller::find_location(cluster.image(), location).error_code);
+    let answer = |location| ErrorCode::from(find_location(cluster.image(), location).error_code);
     assert_eq!(["/lake", "/new"].map(answer), [ErrorCode::DuplicateResource, ErrorCode::None]);
 }
 
