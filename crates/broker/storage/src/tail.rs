@@ -177,6 +177,16 @@ impl Tail {
         std::mem::replace(&mut self.aged_end, offset)
     }
 
+    /// Returns the offset from which the newest batches need more than this memory. `None` if all batches need less.
+    pub(crate) fn start_of_newest(&self, bytes: usize) -> Option<i64> {
+        let mut total = 0;
+        let oldest = self.batches.iter().rev().find(|batch| {
+            total += batch.cost();
+            total > bytes
+        });
+        oldest.map(|batch| batch.base_offset)
+    }
+
     /// Evicts batches below `offset` that are in a segment. Returns the freed memory.
     pub(crate) fn evict_below(&mut self, offset: i64) -> usize {
         let count = self.index_of(offset).min(self.destaged);

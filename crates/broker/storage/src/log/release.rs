@@ -14,6 +14,8 @@ use crate::tail::block_of;
 const BLOCK_BYTES: usize = 1024 * 1024;
 /// A checkpoint starts at 64 MiB, so a disk that keeps up causes no copy.
 const HEAP_BACKLOG_BYTES_MAX: usize = 96 * 1024 * 1024;
+/// The metadata log keeps this much for its readers. Erasures would otherwise fill the whole budget of the tails.
+const METADATA_TAIL_BYTES: usize = 8 * 1024 * 1024;
 
 impl Log {
     /// Keeps the records from `offset` on in memory, as far as `yeoul.tail.bytes.max` allows. This ends with the next call for the same
@@ -33,6 +35,9 @@ impl Log {
         drop(readers);
         if self.follows_readers() && self.context.budget.start_release_if_due() {
             self.evict_below(needed);
+        } else if self.is_metadata_log() && self.context.budget.usage().0 > METADATA_TAIL_BYTES {
+            let start = self.tail.read().start_of_newest(METADATA_TAIL_BYTES);
+            self.evict_below(start.unwrap_or(0).min(needed));
         }
     }
 
