@@ -113,6 +113,8 @@ impl Shape {
 #[derive(Clone, Default)]
 pub struct Reader {
     tokens: Vec<Token>,
+    /// For the event inside a CloudEvent.
+    event_tokens: Vec<Token>,
     payload: Payload,
     after: Vec<Token>,
     /// The shapes whose examples the profile has.
@@ -133,12 +135,12 @@ impl Reader {
         profile: &mut Profile,
         changed: &mut dyn FnMut(&str, Change),
     ) -> Result<Parsed<'a>, &'static str> {
-        let Reader { tokens, payload, value_schemas, after, .. } = self;
+        let Reader { tokens, event_tokens, payload, value_schemas, after, .. } = self;
         let mut document = Document::parse(bytes, tokens)?;
         if profile.stores_after
             && let Some(data) = debezium::cloud_event_data(&document)
         {
-            document = Document::parse(&bytes[data], tokens)?;
+            document = Document::parse(&bytes[data], event_tokens)?;
         }
         let envelope = if profile.keeps_envelopes { None } else { value_schemas.open(&document) };
         if let Some(envelope) = &envelope {

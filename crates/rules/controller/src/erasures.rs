@@ -223,7 +223,7 @@ pub fn find_location(image: &Image, location: &str) -> ConfirmErasureResponse {
     let mut registered = image.configs.of_type(ResourceType::TABLE).flat_map(|table| image.configs.of(table));
     let error =
         if registered.any(|(name, _)| name == location) { ErrorCode::DuplicateResource } else { ErrorCode::None };
-    ConfirmErasureResponse { error_code: error.code(), error_message: None }
+    ConfirmErasureResponse { error_code: error.code(), error_message: None, ..Default::default() }
 }
 
 /// A broker with late metadata can still send the records of a pending erasure to the new table.
