@@ -80,7 +80,7 @@ impl Forwardable for EraseRecordsRequest {
         let (requester, now_ms) = (requester(broker, call), broker.node.host.clock.now_ms());
         let response =
             broker.node.change(|context, _| controller::erase_records(context, self, requester, now_ms)).await?;
-        Ok(with_topics(response, self, &broker.node.quorum.image(), &call.access(broker)))
+        Ok(with_topics(response, self, &broker.node.quorum.image().image, &call.access(broker)))
     }
 
     /// The file of a separate controller can have another default for the cleanup policy than the brokers.
