@@ -267,7 +267,7 @@ pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>, of_keys: boo
         position: Position::End,
         direction: Direction::Backward,
         filter: Filter::default(),
-        extraction: Extraction { bytes_max: 0, coordinator: None },
+        extraction: Extraction { bytes_max: 0, coordinator: None, unwraps_keys: false },
         uses_schemas: true,
         limit: 20,
     };
