@@ -4,6 +4,7 @@ import json
 
 from confluent_kafka import Producer
 
+from tests.compatibility.groups.dead_letters import ENABLED, REJECT, Source, configure_group
 from tests.harness.checks import check, same
 from tests.harness.erasures import copies, erase_json, receipt, run_erase
 from tests.harness.raw_groups import RawGroups
@@ -50,6 +51,18 @@ def saved_copies(cluster):
     expect_exit(run_erase(cluster, "--all-topics", "--key", "second-buyer"), 3, "Selected 0 records")
 
 
+def former_dead_letters(cluster):
+    """a receipt names a dead letter topic that its group no longer uses"""
+    cluster.create_topic("dlq.jobs", [[1]], ENABLED)
+    source = Source(cluster, "jobs", "dlq.jobs", copy_record_enable="true")
+    source.produce([b"job"])
+    source.settle({0: REJECT})
+    source.expect([source.letter(0, key=b"k0", value=b"job")], 1)
+    configure_group(cluster[1], "jobs", {"errors.deadletterqueue.topic.name": ""})
+    (erasure,) = erase_json(cluster, "--topic", "jobs", "--partition", 0, "--offset", 0, "--execute", "--wait")["erasures"]
+    same(receipt(cluster, erasure["id"])["deadLetterTopics"], ["dlq.jobs"])
+
+
 def partial_view(cluster):
     """--all-topics fails if it may not read or describe a topic, and names only those that it may describe"""
     alice = Login(cluster[1], "alice")
@@ -63,4 +76,4 @@ def partial_view(cluster):
     check("`described`" in errors and "concealed" not in output + errors, errors)
 
 
-SCENARIOS = [spellings, saved_copies, partial_view]
+SCENARIOS = [spellings, saved_copies, former_dead_letters, partial_view]
