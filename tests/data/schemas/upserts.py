@@ -152,7 +152,7 @@ class Upserts:
         rows = [("a", 0), *((key, 1) for key in "bcd"), *((key, 2) for key in "effffffg")]
         self.expect("appended", "_key,n", rows)
         check("only copy" in self.expect("copied", "_key,n", set(rows))["properties"]["yeoul.warnings"], "the table does not warn")
-        erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d"))
+        erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d", code=3))
         self.expect("appended", "_key,n", (row for row in rows if row[0] != "d"))
 
 

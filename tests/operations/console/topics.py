@@ -488,7 +488,7 @@ def other_leaders():
 STEPS = [
     ("the form and the API create a topic, and the list finds it", creating),
     ("pages list each message once, from the newest, the oldest, a time or an offset", paging),
-    ("a search finds text, and a key first in its partition", searching),
+    ("a search finds text, and a key in each partition", searching),
     ("binary, large and null values are shown, downloaded and produced again exactly", contents),
     ("a consumer receives the produced key, value and headers", producing),
     ("messages of transactions have their outcome, and internal topics are decoded", transactions),
