@@ -180,10 +180,9 @@ mod tests {
         [1, ErasurePlace::TABLE].into_iter().flat_map(|node_id| {
             let (state, strays) = (ErasurePlace::NOT_CHECKED, vec![String::new()]);
             let places = vec![ErasurePlace { node_id, state, strays, keeps_versions: true, ..Default::default() }];
-            Receipt::new(&DescribedErasure { places, ..Default::default() }, "")
-                .not_covered
-                .into_iter()
-                .map(str::to_owned)
+            let mut erasure = DescribedErasure { places, ..Default::default() };
+            erasure.request.dead_letter_topics.push(String::new());
+            Receipt::new(&erasure, "").not_covered.into_iter().map(str::to_owned)
         })
     }
 

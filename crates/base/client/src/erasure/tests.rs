@@ -148,7 +148,9 @@ fn a_key_also_covers_the_offsets_that_the_leader_no_longer_has() {
         [(10, Committed, false), (11, Aborted, false), (9, Unseen, true)]
     );
     assert_eq!(found(select(topic(true, false), key("b"))), [(16, Tombstone, true), (18, Unseen, true)]);
-    assert_eq!(found(select_in(0..0, topic(true, true), key("a"))), []);
+    assert_eq!(found(select_in(0..0, topic(true, false), key("a"))), []);
+    // A table can have rows that the empty log has lost.
+    assert_eq!(found(select_in(0..0, topic(true, true), key("a"))), [(0, Unseen, true)]);
     // This is the key of a commit marker.
     assert_eq!(found(select(topic(false, false), key("\0\0\0\x01"))), [(9, Unseen, true)]);
 }
