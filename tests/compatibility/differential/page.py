@@ -41,7 +41,8 @@ COMPACTION = """
 ABOUT_DIFFERENCES = """These are all intended differences. The suite fails for any other difference.
 
 It does not compare [dead letters](../share-groups.md#dead-letters), for which Yeoul keeps a record that Apache Kafka gives up,
-or [the limits for long lists](../client-budgets.md#requests-with-long-lists)."""
+or [the limits for long lists](../client-budgets.md#requests-with-long-lists).
+To join the group `schema-registry` as a registry, a client needs [a further permission](../permissions.md)."""
 HEAD = """# APIs
 
 This page lists all {count} APIs that Apache Kafka brokers offer to clients, with the versions that Apache Kafka {kafka} and Yeoul support. A
