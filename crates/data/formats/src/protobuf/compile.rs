@@ -64,10 +64,15 @@ fn located(error: impl std::fmt::Debug) -> String {
 }
 
 fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
-    if let Ok(file) = File::from_source(name, &ascii(text)) {
-        return Ok(file.into());
+    let error = match File::from_source(name, &ascii(text)) {
+        Ok(file) => return Ok(file.into()),
+        Err(error) => error,
+    };
+    let escaped = names::escaped(text);
+    if escaped == text {
+        return Err(located(error));
     }
-    let file = File::from_source(name, &ascii(&names::escaped(text))).map_err(|it| names::unescaped(&located(it)))?;
+    let file = File::from_source(name, &ascii(&escaped)).map_err(|it| names::unescaped(&located(it)))?;
     let file = FileDescriptorProto { source_code_info: None, ..file.into() };
     let bytes = names::edited(&file.encode_to_vec(), names::unescape)?;
     FileDescriptorProto::decode(&*bytes).map_err(located)
