@@ -12,7 +12,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.data.lake.erasure import erase
+from tests.data.lake.erasure import erase, yeoul
 from tests.data.schemas.registries import SECONDS_MAX, Registry, add_registry, record, registry_broker
 from tests.harness import batch
 from tests.harness.broker import Broker, lists_a_broker
@@ -202,8 +202,9 @@ def an_erased_schema_is_gone(broker):
     registry = broker.registry
     kept, erased = new_id(registry), registry.register("secret", text("secret"))
     registry.get(f"/schemas/ids/{erased}")
-    key = '{"keytype":"SCHEMA","subject":"secret","version":1,"magic":1}'
-    erase(broker, TOPIC, "--key", key)
+    # An erasure by key starts a leader epoch, after which brokers read the topic again anyway.
+    end = yeoul("get-offsets", "--bootstrap-server", broker.bootstrap, "--topic", TOPIC).split(":")[-1]
+    erase(broker, TOPIC, "--partition", "0", "--offset", str(int(end) - 1))
     fails(registry.call("GET", f"/schemas/ids/{erased}"), 40403)
     registry.get(f"/schemas/ids/{kept}")
     same(new_id(registry), erased + 1)
