@@ -74,6 +74,8 @@ class Side:
         """Commits the end of each partition for the group."""
         reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP, "enable.auto.commit": False})
         places = [TopicPartition(TOPIC, partition, len(records)) for partition, records in self.written.items()]
+        # Unlike a commit, this waits until the coordinator has loaded.
+        reader.committed(places, 60)
         reader.commit(offsets=places, asynchronous=False)
         reader.close()
 
