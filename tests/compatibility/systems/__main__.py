@@ -8,6 +8,7 @@ import sys
 import tempfile
 
 from tests.compatibility.systems import connect, mirror, streams, streams_cluster
+from tests.data.schemas.registries import add_registry
 from tests.harness.broker import Broker
 from tests.harness.suite import Suite, selected
 
@@ -19,7 +20,7 @@ LONG = ("standalone", "mirror", "streams-cluster")
 def main():
     suite = Suite("systems")
     names = selected(suite, [name for name in SYSTEMS if name not in LONG], LONG)
-    with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, Broker(home, properties=streams.BROKER_PROPERTIES) as broker:
+    with tempfile.TemporaryDirectory(prefix="yeoul-systems-") as home, add_registry(Broker(home, properties=streams.BROKER_PROPERTIES)) as broker:
         for name in names:
             SYSTEMS[name](suite, home, broker)
         suite.last_words_of(broker)

@@ -230,7 +230,8 @@ def steps(suite, maker, kafka, yeoul):
         suite.step(f"mirror: copies the records of {there.alias}", here.check_copy_of, there)
         suite.step(f"mirror: copies the configs of {there.alias}", here.check_configs_of, there)
         suite.step(f"mirror: translates the committed offsets of {there.alias}", here.check_commits_of, there)
-    suite.step("mirror: copies a validated topic with a table", copy_validated, kafka, yeoul)
+    if yeoul.broker.kind == "yeoul":
+        suite.step("mirror: copies a validated topic with a table", copy_validated, kafka, yeoul)
     suite.step("mirror: writes checkpoints and heartbeats", check_own_topics, kafka, yeoul)
     suite.step("mirror: continues after kill -9 of the broker", lose_the_broker, kafka, yeoul)
     suite.step("mirror: stops cleanly", maker.stop)
