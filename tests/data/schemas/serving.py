@@ -201,8 +201,10 @@ def slow_requests(registry, login):
 def an_erased_schema_is_gone(broker):
     registry = broker.registry
     kept, erased = new_id(registry), registry.register("secret", text("secret"))
+    # Erasing a record of the current leader epoch ends that epoch, and then brokers read the topic again anyway.
+    broker.kill()
+    broker.restart()
     registry.get(f"/schemas/ids/{erased}")
-    # An erasure by key starts a leader epoch, after which brokers read the topic again anyway.
     end = yeoul("get-offsets", "--bootstrap-server", broker.bootstrap, "--topic", TOPIC).split(":")[-1]
     erase(broker, TOPIC, "--partition", "0", "--offset", str(int(end) - 1))
     fails(registry.call("GET", f"/schemas/ids/{erased}"), 40403)
