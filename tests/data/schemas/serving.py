@@ -9,10 +9,10 @@ import socket
 import ssl
 import tempfile
 import threading
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from tests.data.lake.erasure import erase, yeoul
 from tests.data.schemas.registries import SECONDS_MAX, Registry, add_registry, record, registry_broker
 from tests.harness import batch
 from tests.harness.broker import Broker, lists_a_broker
@@ -25,6 +25,7 @@ from tests.operations.security.secured import Authority
 
 TOPIC, GROUP = "_schemas", "schema-registry"
 NAMES = map("s{}".format, itertools.count())
+MAX_TIMESTAMP = -3
 
 
 def text(name):
@@ -201,12 +202,14 @@ def slow_requests(registry, login):
 def an_erased_schema_is_gone(broker):
     registry = broker.registry
     kept, erased = new_id(registry), registry.register("secret", text("secret"))
-    # Erasing a record of the current leader epoch ends that epoch, and then brokers read the topic again anyway.
-    broker.kill()
-    broker.restart()
     registry.get(f"/schemas/ids/{erased}")
-    end = yeoul("get-offsets", "--bootstrap-server", broker.bootstrap, "--topic", TOPIC).split(":")[-1]
-    erase(broker, TOPIC, "--partition", "0", "--offset", str(int(end) - 1))
+    # `yeoul erase` also names the key. That ends the leader epoch, and then brokers read the topic again anyway.
+    with Client(broker.port) as admin:
+        topic_id = admin.succeed("Metadata", 12, {"topics": [{"name": TOPIC}]})["topics"][0]["topic_id"]
+        latest = {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": MAX_TIMESTAMP}]}]}
+        last = admin.succeed("ListOffsets", 7, latest)["topics"][0]["partitions"][0]
+        entry = {name: last[name] for name in ("offset", "leader_epoch", "timestamp")}
+        admin.succeed("EraseRecords", 0, {"erasure_id": str(uuid.uuid4()), "topic_id": topic_id, "topic_name": TOPIC, "entries": [entry]})
     fails(registry.call("GET", f"/schemas/ids/{erased}"), 40403)
     registry.get(f"/schemas/ids/{kept}")
     same(new_id(registry), erased + 1)
