@@ -147,12 +147,13 @@ class Upserts:
         copy.rename(self.broker.data)
         self.broker.start()
         write("effffffg", 2)
-        wait_until(lambda: len(read_committed(self.broker.bootstrap, "copied")) < 6, PATIENCE_SECONDS, "compaction leaves gaps")
+        wait_until(lambda: len(list(read_committed(self.broker.bootstrap, "copied"))) < 9, PATIENCE_SECONDS, "compaction leaves gaps")
         self.lake.start()
         rows = [("a", 0), *((key, 1) for key in "bcd"), *((key, 2) for key in "effffffg")]
         self.expect("appended", "_key,n", rows)
         check("only copy" in self.expect("copied", "_key,n", set(rows))["properties"]["yeoul.warnings"], "the table does not warn")
-        erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d", code=3))
+        send(producer_for(self.broker), "appended", {"n": 3}, key="d")
+        erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d"))
         self.expect("appended", "_key,n", (row for row in rows if row[0] != "d"))
 
 

@@ -26,8 +26,8 @@ fn the_types_of_connect_and_debezium_keep_their_meaning() {
     let decimal = json!({"type": "number", "title": "org.apache.kafka.connect.data.Decimal", "connect.parameters": {"scale": "2"}});
     let named = |kind: &str, name: &str| json!({"type": kind, "title": format!("io.debezium.{name}")});
     for (field, value, decoded, column) in [
-        (decimal.clone(), r#""B8Y=""#, "19.90", "decimal(38,2)"),
-        (decimal, "19.9", "19.9", "decimal(38,2)"),
+        (decimal.clone(), r#""B8Y=""#, "19.90", "decimal(38, 2)"),
+        (decimal, "19.9", "19.9", "decimal(38, 2)"),
         (named("object", "data.VariableScaleDecimal"), r#"{"scale":1,"value":"/w=="}"#, "-0.1", "decimal"),
         (named("integer", "time.Date"), "1", r#""1970-01-02""#, "date"),
         (named("integer", "time.MicroTimestamp"), "null", "null", "timestamp"),
