@@ -50,6 +50,8 @@ pub mod property {
     pub const MODE: &str = "yeoul.mode";
     /// A JSON array with a sentence for each reason why the table can differ from the current state of its topic.
     pub const WARNINGS: &str = "yeoul.warnings";
+    /// A line for each reason why rows can differ from what a consumer with a schema reads.
+    pub const SCHEMA_WARNINGS: &str = "yeoul.schema-warnings";
     /// The number of offsets that the topic had and the table lacked.
     pub const MISSING_OFFSETS: &str = "yeoul.missing-offsets";
     /// The [`Profile`](crate::Profile) as JSON.

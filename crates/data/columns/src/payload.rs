@@ -15,10 +15,12 @@ use crate::scalar::{DAY_NS, Form, MILLIS, Scalar};
 
 /// A short value can repeat a long name of its schema many times.
 const TEXT_BYTES_MAX: usize = 128 << 20;
-/// More than a profile can hold.
+/// As many names and values as the top level of a profile can hold.
 const EXAMPLE_TOKENS_MAX: usize = 20_000;
 /// A larger example loses its deepest levels, because each row needs a null for each column.
 const NESTED_EXAMPLE_TOKENS_MAX: usize = 5_000;
+/// The depths that an example tries, below its top level.
+const EXAMPLE_DEPTHS: [usize; 8] = [profile::DECLARED_DEPTH_MAX, 12, 8, 5, 3, 2, 1, 0];
 /// This suffices for the 1,000 digits that PostgreSQL can declare.
 pub const DECIMAL_BYTES_MAX: usize = 420;
 const DAY_US: i64 = DAY_NS / 1000;
@@ -47,8 +49,8 @@ pub struct Payload {
     tokens: Vec<Token>,
     /// The tokens of the unfinished arrays and objects.
     open: Vec<usize>,
-    /// The number of deepest levels that an example omits.
-    omitted_levels: usize,
+    /// One of [`EXAMPLE_DEPTHS`], during [`Payload::example`].
+    example_depth: usize,
     is_row: bool,
     needs_comma: bool,
     error: Option<&'static str>,
@@ -73,11 +75,9 @@ impl Payload {
 
     /// Writes an example as the whole row. References can give a schema millions of paths, so it keeps only the levels that fit.
     pub fn example(&mut self, write: impl Fn(&mut Payload) -> Result<(), String>) -> Result<(), String> {
-        for omitted_levels in 0..=profile::DECLARED_DEPTH_MAX {
-            self.omitted_levels = omitted_levels;
-            let tokens = self.row(&write).map(|example| example.tokens.len());
-            self.omitted_levels = 0;
-            if tokens? <= NESTED_EXAMPLE_TOKENS_MAX {
+        for depth in EXAMPLE_DEPTHS {
+            self.example_depth = depth;
+            if self.row(&write)?.tokens.len() <= NESTED_EXAMPLE_TOKENS_MAX {
                 break;
             }
         }
@@ -123,9 +123,8 @@ impl Payload {
 
     /// Whether an example should write null here, because no column could result. This ends the examples of hostile schemas.
     pub fn is_example_full(&self) -> bool {
-        self.open.len() + self.omitted_levels > profile::DECLARED_DEPTH_MAX + 1
-            || self.tokens.len() > EXAMPLE_TOKENS_MAX
-            || self.text.len() > 4 << 20
+        let tokens_max = if self.example_depth == 0 { EXAMPLE_TOKENS_MAX } else { NESTED_EXAMPLE_TOKENS_MAX };
+        self.open.len() > self.example_depth + 1 || self.tokens.len() > tokens_max || self.text.len() > 4 << 20
     }
 
     /// Returns the start of the next value.

@@ -118,6 +118,7 @@ impl Columns {
             (property::PROFILE, json!(self.profile).to_string()),
             (property::DECLARATIONS, self.declarations.clone()),
             (property::MISFITS, serde_json::Value::from_iter(misfits).to_string()),
+            (property::SCHEMA_WARNINGS, self.profile.writers.warnings().join("\n")),
             (property::RAW_ROWS, raw_rows.to_string()),
             (property::WIDENING, serde_json::Value::from_iter(widening).to_string()),
         ];

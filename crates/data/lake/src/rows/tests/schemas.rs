@@ -56,7 +56,7 @@ fn table_of(values: &[(&Version, &str)]) -> Files {
 }
 
 fn warnings(table: &Files) -> String {
-    table.columns.profile.writers.warnings().join("\n")
+    table.property(property::SCHEMA_WARNINGS).unwrap_or_default()
 }
 
 #[test]
@@ -183,4 +183,14 @@ fn undeclared_names_do_not_turn_a_declared_struct_into_a_map() {
     let layout = Layout::of(&table.columns.profile, &[]);
     assert!(layout.to_string().starts_with("o: struct<a: long") && layout.omits_fields);
     assert!(table.rows()[0].contains("k1099"));
+}
+
+#[test]
+fn a_schema_with_millions_of_paths_gets_its_first_levels_and_the_paths_of_its_values() {
+    let fields = |next| String::from_iter((2..22).map(|number| format!("M{next} f{number} = {number};")));
+    let messages =
+        String::from_iter((0..6).map(|level| format!("message M{level} {{ int32 n = 1; {} }}", fields(level + 1))));
+    let row = proto(1, &(messages + "message M6 {}")).row("{'f21':{'f21':{'f21':{'f21':{}}}}}");
+    let layout = Files::new(&[]).add_rows(vec![row]).columns.layout();
+    assert_eq!(Type::Struct(layout).leaves(), 1 + 20 + 3);
 }
