@@ -232,6 +232,7 @@ fn hostile_schemas_and_values_end_with_an_error() {
     let [wide, deep] =
         ["R50", "R999"].map(|it| with_references(&record("T", &[("a", &format!("['null','{it}']"))]), &chain).unwrap());
     assert!(wide.to_json(&[2]).is_err() && deep.to_json(&[2]).is_err());
-    assert!(wide.incompatibilities(&wide, Role::Reader).is_empty() && layout(&wide, &[&[0]]).starts_with("a: "));
+    assert!(wide.incompatibilities(&wide, Role::Reader).is_empty());
+    assert_eq!(layout(&wide, &[&[0]]), "", "the example ends far above the first field with a type");
     assert!(deep.incompatibilities(&deep, Role::Reader)[0].contains("too deep"));
 }
