@@ -12,7 +12,7 @@ from tests.harness.clusters import BROKER, COMBINED, CONTROLLER, WITH_WITNESS
 from tests.harness.object_stores import Azurite, SeaweedFs
 from tests.harness.suite import Suite
 from tests.storage.tiering import (
-    backups, deletions, downloads, lost_offsets, operation, owners, readers, recovery, replicas, reports, starts, stores, total_loss, uploads)
+    backups, deletions, downloads, lost_offsets, operation, owners, private_network, readers, recovery, replicas, reports, starts, stores, total_loss, uploads)
 from tests.storage.tiering.tiers import SHORT_INTERVALS, Directory, TieredCluster
 
 CLUSTERS_AT_ONCE = 4
@@ -38,6 +38,7 @@ LONG_LAYOUTS = {
     "owners, copied cluster": Layout([owners.copied], THREE, properties=owners.PROPERTIES),
     "default timing": Layout([total_loss.default_timing], THREE, properties=total_loss.AUTHORIZER),
     "outages": Layout(stores.LONG_SCENARIOS, SINGLE, SeaweedFs),
+    "private network": Layout(private_network.SCENARIOS, SINGLE, SeaweedFs),
     "replicas": Layout(replicas.LONG_SCENARIOS, SEPARATE),
     "replica starts": Layout(starts.LONG_SCENARIOS, SEPARATE),
     "many starts": Layout([starts.many_replicas], [BROKER, BROKER, CONTROLLER]),

@@ -100,7 +100,8 @@ pub fn run(host: &Host, args: &RestoreArgs, out: &mut impl Write) -> Result<(), 
         };
         Work::new(describe()).follow(restore.all(args.form), describe).await?;
         Ok(restore.report.into_inner())
-    })?;
+    })
+    .map_err(with_flags)?;
     report.print(args.form.output, out)
 }
 
@@ -116,6 +117,18 @@ async fn open(args: &RestoreArgs) -> Result<(Source, Option<Target>), Failure> {
     let options = if args.to_config.is_some() { store_settings(args.to_config.as_deref())? } else { options };
     let target = Target::prepare(cluster, &source, options).await?;
     Ok((source, Some(target)))
+}
+
+/// The store's advice names settings, but not their file.
+fn with_flags(failure: Failure) -> Failure {
+    match failure {
+        Failure::Failed(why) if why.contains("rsm.config.ssl.") || why.contains("rsm.config.allow.") => {
+            Failure::Failed(format!(
+                "{why}. This command reads `rsm.config.*` from the files of --from-config and --to-config"
+            ))
+        }
+        other => other,
+    }
 }
 
 /// Returns the `rsm.config.*` of a file, without that prefix.

@@ -1,0 +1,94 @@
+"""Servers behind a proxy and with a private authority. Each scenario applies the remedy that the error names."""
+
+import contextlib
+import os
+import select
+import socket
+import ssl
+import threading
+from socketserver import StreamRequestHandler, ThreadingTCPServer
+
+from tests.data.lake.lakes import Lake
+from tests.data.schemas.commands import other_registry
+from tests.harness.checks import check
+from tests.operations.console.web import Browser
+from tests.operations.security.secured import Authority
+from tests.storage.tiering.recovery import wait_for_backup
+from tests.storage.tiering.stores import has_logged
+from tests.storage.tiering.tiers import History
+
+# Only the proxy can reach this name.
+URL = "https://private.invalid"
+
+
+@contextlib.contextmanager
+def proxy_to(home, port):
+    """Gives the URL of a proxy, whose tunnels add TLS to the server on this port, and the file of its authority."""
+    authority, tls = Authority(home, "private"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(authority.issue("server", "DNS:private.invalid"))
+
+    class Tunnel(StreamRequestHandler):
+        def handle(self):
+            while self.rfile.readline().strip():
+                pass
+            self.wfile.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            with contextlib.suppress(OSError), tls.wrap_socket(self.request, True) as client, socket.create_connection(("127.0.0.1", port)) as server:
+                while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 20):
+                    (server if source is client else client).sendall(data)
+
+    with ThreadingTCPServer(("127.0.0.1", 0), Tunnel) as proxy:
+        proxy.daemon_threads = True
+        threading.Thread(target=proxy.serve_forever, args=[0.01], daemon=True).start()
+        yield f"http://127.0.0.1:{proxy.server_address[1]}", str(authority.certificate)
+        proxy.shutdown()
+
+
+def variables(store, proxy):
+    return {"AWS_ACCESS_KEY_ID": store.KEY, "AWS_SECRET_ACCESS_KEY": store.SECRET, "AWS_ENDPOINT": URL, "HTTPS_PROXY": proxy}
+
+
+def tier(cluster):
+    """the broker and the restore reach a private bucket"""
+    node, remedy = cluster[1], "rsm.config.ssl.truststore.location"
+    with proxy_to(cluster.home, node.link.target[1]) as (proxy, authority):
+        node.extra |= {"rsm.config.endpoint": URL, "rsm.config.proxy.url": proxy}
+        cluster.restart()
+        topic = History(cluster, "private").add()
+        cluster.until(lambda: has_logged(node, remedy), "the log names the setting")
+        node.extra |= {remedy: authority}
+        cluster.restart()
+        topic.wait_until_only_in_tier().check_records()
+        environment = os.environ | variables(cluster.store, proxy)
+        error = cluster.yeoul("storage", "restore", "--from", cluster.store.url, "--dry-run", code=1, env=environment).stderr
+        check(remedy in error and "--from-config" in error, error)
+        settings = node.home / "store.properties"
+        settings.write_text("".join(f"{key}={value}\n" for key, value in node.extra.items()))
+        wait_for_backup(cluster, "--from-config", settings)
+
+
+def lake(cluster):
+    """the lake reaches a private bucket"""
+    node, location = cluster[1], f"{cluster.store.url}/lake"
+    History(cluster, "table", configs={"remote.storage.enable": "false", "local.retention.ms": -2, "yeoul.table.enable": "true"}).add(1)
+    with proxy_to(cluster.home, node.link.target[1]) as (proxy, authority):
+        environment = variables(cluster.store, proxy)
+        with Lake(node, location=location, environment=environment) as failing:
+            cluster.until(lambda: "`SSL_CERT_FILE`" in failing.last_words(), "the log names the variable")
+        for remedy in ("SSL_CERT_FILE", "AWS_CA_BUNDLE"):
+            with Lake(node, location=location, environment=environment | {remedy: authority}) as working:
+                working.complete("table")
+
+
+def console(cluster):
+    """the console reaches a private registry"""
+    node, remedy = cluster[1], "yeoul.console.registry.ssl.truststore.location"
+    with other_registry(lambda _: (200, [])) as flag, proxy_to(cluster.home, int(flag.rpartition(":")[2].split("/")[0])) as (proxy, authority):
+        node.extra |= {"yeoul.console.registry.url": URL, "yeoul.console.registry.proxy.url": proxy}
+        cluster.restart()
+        cluster.until(lambda: remedy in Browser(node).request("GET", "/schemas").text, "the page names the setting")
+        node.extra |= {remedy: authority}
+        cluster.restart()
+        cluster.until(lambda: Browser(node).request("GET", "/schemas").status == 200, "the page lists the subjects")
+
+
+SCENARIOS = [console, lake, tier]
