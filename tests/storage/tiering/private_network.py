@@ -74,7 +74,7 @@ def lake(cluster):
         environment = variables(cluster.store, proxy)
         with Lake(node, location=location, environment=environment) as failing:
             cluster.until(lambda: "`SSL_CERT_FILE`" in failing.last_words(), "the log names the variable")
-        for remedy in ("SSL_CERT_FILE", "AWS_CA_BUNDLE"):
+        for remedy in ("SSL_CERT_FILE", "AWS_SSL_TRUSTSTORE_LOCATION"):
             with Lake(node, location=location, environment=environment | {remedy: authority}) as working:
                 working.complete("table")
 

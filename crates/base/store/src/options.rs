@@ -111,11 +111,7 @@ impl fmt::Debug for Options {
 /// Turns `AWS_PROXY_URL` and `proxy_url` into `proxy.url`.
 pub(crate) fn plain_name(provider: &str, name: &str) -> String {
     let name = name.to_ascii_uppercase().replace(['.', '-'], "_");
-    match name.strip_prefix(provider).unwrap_or(&name) {
-        // The name that Amazon's own tools read.
-        "CA_BUNDLE" => TRUST_STORE.to_owned(),
-        name => name.to_ascii_lowercase().replace('_', "."),
-    }
+    name.strip_prefix(provider).unwrap_or(&name).to_ascii_lowercase().replace('_', ".")
 }
 
 /// Accepts the same words as `object_store`.

@@ -17,6 +17,22 @@ pub const TOO_COMPLEX: &str = "the schema is too complex to check this value";
 const SUBSCHEMAS_MAX: usize = 30_000;
 /// Dynamic references need a copy of a subschema for each scope.
 const BYTES_MAX: usize = 8 << 20;
+/// The longest chain of subschemas that apply to the same value. The library compiles it with up to 30 KB of stack for each.
+const CHAIN_MAX: usize = 40;
+const IN_PLACE: [&str; 12] = [
+    "$ref",
+    "$dynamicRef",
+    "$recursiveRef",
+    "allOf",
+    "anyOf",
+    "oneOf",
+    "not",
+    "if",
+    "then",
+    "else",
+    "dependencies",
+    "dependentSchemas",
+];
 
 pub struct Bundle<'a> {
     json: Document<'a>,
@@ -25,6 +41,8 @@ pub struct Bundle<'a> {
     subschemas: IndexSet<(usize, Vec<usize>)>,
     /// The dynamic scope of the current subschema.
     scope: Vec<usize>,
+    /// The subschemas that apply to the same value as the current one.
+    successors: Vec<usize>,
     patterns: BTreeSet<String>,
 }
 
@@ -32,10 +50,16 @@ impl Bundle<'_> {
     /// Returns the document and its regular expressions. `json` has each file under its name.
     pub fn of(json: Document) -> Result<(Value, BTreeSet<String>), String> {
         let subschemas = json.members(0).take(1).map(|root| (root, Vec::new())).collect();
-        let mut bundle =
-            Bundle { json, files: Files::new(json)?, subschemas, scope: Vec::new(), patterns: BTreeSet::new() };
+        let mut bundle = Bundle {
+            json,
+            files: Files::new(json)?,
+            subschemas,
+            scope: Vec::new(),
+            successors: Vec::new(),
+            patterns: BTreeSet::new(),
+        };
         let is_dynamic = ["$dynamicRef", "$recursiveRef"].iter().any(|keyword| json.source(0).contains(keyword));
-        let (mut all, mut total_bytes) = (Vec::new(), 0);
+        let (mut all, mut successors, mut total_bytes) = (Vec::new(), Vec::new(), 0);
         while let Some((at, mut scope)) = bundle.subschemas.get_index(all.len()).cloned() {
             let entered = bundle.files.root(at).filter(|root| is_dynamic && !scope.contains(root));
             scope.extend(entered);
@@ -49,7 +73,11 @@ impl Bundle<'_> {
             {
                 return Err(TOO_COMPLEX.to_owned());
             }
+            successors.push(std::mem::take(&mut bundle.successors));
             all.push(json!({"if": {BUDGET: bytes}, "then": keywords, "else": false}));
+        }
+        if has_long_chain(&successors) {
+            return Err(TOO_COMPLEX.to_owned());
         }
         Ok((json!({"$ref": "#/all/0", "all": all}), bundle.patterns))
     }
@@ -65,7 +93,11 @@ impl Bundle<'_> {
         for value in json.members(at) {
             let name = json.text(value - 1);
             if name == "$ref" || !has_only_ref {
+                let known = self.successors.len();
                 keywords.extend(self.keyword(at, &name, value)?);
+                if !IN_PLACE.contains(&&*name) {
+                    self.successors.truncate(known);
+                }
             }
         }
         self.patterns.extend(keywords.get("pattern").and_then(Value::as_str).map(str::to_owned));
@@ -91,16 +123,19 @@ impl Bundle<'_> {
             "items" | "contains" | "additionalProperties" | "propertyNames" | "unevaluatedItems" | "unevaluatedProperties"
             | "not" | "if" | "then" | "else" => (name, self.link(value)),
             "allOf" | "anyOf" | "oneOf" | "prefixItems" | "properties" | "patternProperties" | "dependencies"
-            | "dependentSchemas" => (name, self.links(value)),
+            | "dependentRequired" | "dependentSchemas" => (name, self.links(value)),
             // These keywords are flags in drafts 3 and 4.
             "exclusiveMinimum" | "exclusiveMaximum" | "required" if is(name, Kind::True) || is(name, Kind::False) => return Ok(None),
             "minimum" if is("exclusiveMinimum", Kind::True) => ("exclusiveMinimum", copy()?),
             "maximum" if is("exclusiveMaximum", Kind::True) => ("exclusiveMaximum", copy()?),
+            // The library would panic.
+            "multipleOf" if copy()?.as_f64() <= Some(0.0) => return Err("the schema's `multipleOf` must be above 0".to_owned()),
             // Only these formats give a column its type.
             "format" if matches!(&*json.text(value), "date" | "date-time") => (name, copy()?),
             "type" | "enum" | "const" | "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "multipleOf"
             | "minLength" | "maxLength" | "pattern" | "minItems" | "maxItems" | "uniqueItems" | "minContains" | "maxContains"
-            | "minProperties" | "maxProperties" | "required" | "dependentRequired" => (name, copy()?),
+            | "minProperties" | "maxProperties" => (name, copy()?),
+            "required" => (name, self.link(value)),
             _ => return Ok(None),
         };
         Ok(Some((name.to_owned(), value)))
@@ -117,12 +152,16 @@ impl Bundle<'_> {
     }
 
     fn address(&mut self, at: usize) -> Value {
-        format!("#/all/{}", self.subschemas.insert_full((at, self.scope.clone())).0).into()
+        let (index, _) = self.subschemas.insert_full((at, self.scope.clone()));
+        self.successors.push(index);
+        format!("#/all/{index}").into()
     }
 
     fn link(&mut self, at: usize) -> Value {
         match self.json.token(at).kind {
             Kind::Object => json!({"$ref": self.address(at)}),
+            // A list of required names. The library miscounts a repeated one.
+            Kind::Array => json!(BTreeSet::from_iter(self.json.elements(at).map(|at| self.json.text(at)))),
             _ => serde_json::from_str(self.json.source(at)).unwrap_or_default(),
         }
     }
@@ -135,4 +174,13 @@ impl Bundle<'_> {
             _ => Value::Null,
         }
     }
+}
+
+/// A cycle is an endless chain.
+fn has_long_chain(successors: &[Vec<usize>]) -> bool {
+    let mut ends = BTreeSet::from_iter(0..successors.len());
+    for _ in 0..CHAIN_MAX {
+        ends = ends.iter().flat_map(|end| &successors[*end]).copied().collect();
+    }
+    !ends.is_empty()
 }

@@ -131,7 +131,7 @@ impl<'a> Comparison<'a> {
 
     fn nodes(&mut self, reader: Id, writer: Id) {
         match (self.reader.node(reader), self.writer.node(writer)) {
-            (Node::Any, _) | (_, Node::Never) | (Node::Conditional(_), Node::Conditional(_)) => {}
+            (Node::Any, _) | (_, Node::Never) | (Node::Conditional, Node::Conditional) => {}
             (Node::Never, _) => self.reject(IN_CLOSED_OBJECT),
             (Node::Combined(read, readers), Node::Combined(written, writers)) => {
                 let is_wider = read == written
@@ -331,7 +331,7 @@ fn describe(schema: &JsonSchema, id: Id, has_parts: bool) -> String {
         }
         Node::Combined(name, _) | Node::Values(name, _) => (*name).to_owned(),
         Node::Typed(typed) => typed.name.to_owned(),
-        Node::Not(_) | Node::Conditional(_) => "a condition".to_owned(),
+        Node::Not(_) | Node::Conditional => "a condition".to_owned(),
         Node::Never => "no value".to_owned(),
         Node::Any | Node::Reference(_) => "any value".to_owned(),
     }

@@ -169,7 +169,13 @@ impl Compiler<'_> {
                 "enum" => Node::Values(keyword, elements?.map(|at| comparable(&json, at)).collect()),
                 "const" => Node::Values(keyword, [comparable(&json, value)].into()),
                 "not" => Node::Not(self.id(value)),
-                "if" => Node::Conditional(["if", "then", "else"].map(|keyword| self.subschema(at, keyword))),
+                "if" => {
+                    // No comparison reads the branches, but they must be valid.
+                    for branch in ["if", "then", "else"] {
+                        self.subschema(at, branch);
+                    }
+                    Node::Conditional
+                }
                 _ => {
                     let mut seen = BTreeSet::new();
                     let distinct = elements?.filter(|at| seen.insert(json.source(*at)));

@@ -50,7 +50,7 @@ enum Node {
     Combined(&'static str, Vec<Id>),
     Not(Id),
     /// `if`, `then` and `else`.
-    Conditional([Id; 3]),
+    Conditional,
 }
 
 /// The keywords for one type.

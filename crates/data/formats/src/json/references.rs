@@ -15,6 +15,8 @@ const ADDRESS_BYTES_MAX: usize = 512;
 #[derive(Clone, Default)]
 struct Scope {
     address: Rc<str>,
+    /// The address for the object's own `$ref`. Older drafts ignore an `$id` beside it.
+    base: Rc<str>,
     /// The token that `#` means.
     root: usize,
     /// The token of the whole file.
@@ -38,7 +40,7 @@ impl<'a> Files<'a> {
             let name = json.text(file - 1);
             let address = join(&files.scopes.values().next().cloned().unwrap_or_default().address, &name);
             files.addresses.extend([(join("", &name), file), (address.clone(), file)]);
-            files.index(file, Scope { address: address.into(), root: file, file, is_modern: false }, 1)?;
+            files.index(file, Scope { address: address.into(), root: file, file, ..Scope::default() }, 1)?;
         }
         Ok(files)
     }
@@ -65,10 +67,12 @@ impl<'a> Files<'a> {
         let old_id = self.text(at, "id").filter(|id| at == scope.file || id.starts_with('#'));
         let id = self.text(at, "$id").or(old_id).unwrap_or_default();
         let (address, anchor) = id.split_once('#').unwrap_or((&id, ""));
+        let outer = Rc::clone(&scope.address);
         if !address.is_empty() && anchor.is_empty() {
             (scope.address, scope.root) = (join(&scope.address, address).into(), at);
             self.addresses.entry(scope.address.to_string()).or_insert(at);
         }
+        scope.base = if scope.is_modern || at == scope.file { Rc::clone(&scope.address) } else { outer };
         if scope.address.len() > ADDRESS_BYTES_MAX {
             return Err(format!("an `$id` or the name of a reference has more than {ADDRESS_BYTES_MAX} bytes"));
         }
@@ -100,8 +104,8 @@ impl<'a> Files<'a> {
         let fragment = percent_decode_str(fragment).decode_utf8().ok()?;
         // Many generators give each property an `$id`, but still mean the whole file with `#`.
         let roots = match address {
-            "" => [Some(scope.root), Some(scope.file)],
-            _ => [&*scope.address, ""].map(|base| self.addresses.get(&join(base, address)).copied()),
+            "" => [Some(scope.root), Some(scope.file), None],
+            _ => [&*scope.base, &*scope.address, ""].map(|base| self.addresses.get(&join(base, address)).copied()),
         };
         roots.into_iter().flatten().find_map(|root| match fragment.strip_prefix('/') {
             Some(pointer) => pointer.split('/').try_fold(root, |at, step| self.child(at, step)),

@@ -28,15 +28,20 @@ pub fn build(source: &Source) -> Result<Validator, String> {
         return Err(TOO_COMPLEX.to_owned());
     }
     let share = AUTOMATA_BYTES_MAX / patterns.len().max(8);
-    jsonschema::options()
+    let options = jsonschema::options()
         .offline()
         .with_draft(Draft::Draft202012)
         .with_pattern_options(PatternOptions::fancy_regex().size_limit(share).dfa_size_limit(share))
-        .with_keyword(BUDGET, |_, bytes, _| Ok(Box::new(Charge { schema_bytes: bytes.as_u64().unwrap_or(0) as usize })))
+        .with_keyword(BUDGET, |_, bytes, _| {
+            let charge = Charge { schema_bytes: bytes.as_u64().unwrap_or(0) as usize };
+            charge.validate(bytes)?;
+            Ok(Box::new(charge))
+        })
         .should_validate_formats(true)
         .with_format("date", |text: &str| is_time(Primitive::Date, text))
-        .with_format("date-time", |text: &str| is_time(Primitive::Timestamptz, text))
-        .build(&schema)
+        .with_format("date-time", |text: &str| is_time(Primitive::Timestamptz, text));
+    within_budget(None, || options.build(&schema))
+        .ok_or(TOO_COMPLEX)?
         .map_err(|error| format!("the schema cannot check values: {:.300}", error.to_string()))
 }
 

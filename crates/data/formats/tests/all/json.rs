@@ -139,6 +139,7 @@ fn exponential_and_endless_references_end() {
     };
     assert_verdicts(&chain(80, "integer"), &chain(80, "number"), ["", "integer to number"]);
     assert_verdicts(&chain(3000, "null"), &chain(3000, "null"), ["too complex"; 2]);
+    assert!(schema(json!({"multipleOf": 0})).encode("1").unwrap_err().contains("above 0"));
     for hostile in [chain(80, "integer"), schema(json!({"oneOf": [{"$ref": "#"}, {"not": {"$ref": "#"}}]}))] {
         assert!(hostile.encode("1").unwrap_err().contains("too complex"));
         assert_eq!(columns(&hostile, b"1"), "payload long");
