@@ -169,7 +169,10 @@ impl Endpoint {
         let mut body = Vec::<u8>::new();
         while let Some(chunk) = response.chunk().await.map_err(cause)? {
             if body.len() + chunk.len() > self.response_bytes_max {
-                return Err(io::Error::other(format!("the response has more than {} bytes", self.response_bytes_max)));
+                return Err(io::Error::other(format!(
+                    "the response exceeds the limit of {} bytes",
+                    self.response_bytes_max
+                )));
             }
             body.extend_from_slice(&chunk);
         }
@@ -203,7 +206,7 @@ mod tests {
         let echo = String::from_utf8(endpoint.get().await.unwrap().body.to_vec()).unwrap();
         assert!(echo.starts_with("GET http://login.invalid/a ") && echo.contains("proxy-authorization"), "{echo}");
         let small = Endpoint { response_bytes_max: 9, ..endpoint };
-        assert!(small.get().await.err().unwrap().to_string().contains("more than 9 bytes"));
+        assert!(small.get().await.err().unwrap().to_string().contains("limit of 9 bytes"));
     }
 
     #[test]
