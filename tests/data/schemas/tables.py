@@ -97,6 +97,18 @@ class Tables:
         same([self.select("_offset", table) for table in ("users", "users.errors")], [[(4,)], [(5,)]])
         check("Selected 0 records" in yeoul(*command, *by_text, codes=(3,)), "the topic still has the key")
         self.erasure_with_defaults()
+        self.erasure_by_number()
+
+    def erasure_by_number(self):
+        """A key with a schema can have the bytes of another number."""
+        create_topic(self.broker, "numbered")
+        key = self.encode("numbered-key", {"type": "long"}, 10_000)
+        number = int.from_bytes(key)
+        for each in (key, self.encode("numbered-key", {"type": "long"}, number)):
+            send(self.producer, "numbered", {"v": 0}, key=each)
+        same(self.select("_key", "numbered"), [("10000",), (str(number),)])
+        preview = yeoul("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", "numbered", "--key", str(number))
+        check("Selected 1 record" in preview, preview)
 
     def erasure_with_defaults(self):
         """The text of either version of a key's schema selects both versions, also in rows whose records are gone."""

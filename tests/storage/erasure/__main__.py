@@ -40,6 +40,7 @@ LONG_LAYOUTS = {
     "way back": Layout([apache_kafka.way_back], SINGLE),
     "rolling": Layout([apache_kafka.rolling_way_back], [COMBINED] * 3),
     "mixed": Layout([apache_kafka.registered_node], SINGLE),
+    "foreign controller": Layout([apache_kafka.foreign_controller], [BROKER, COMBINED]),
 }
 
 

@@ -24,6 +24,13 @@ def register_table(node, topic):
         expect(connection.receive())
 
 
+def register_copy(node, source, target):
+    """Does what `--skip --save-to` does. Apache Kafka must ignore this record too."""
+    with closing(node.connect()) as connection:
+        connection.send("ConfirmErasure", 0, {"node_id": -1, "copy_source": source.name, "copy_target": target.name}, client_id="yeoul-report")
+        expect(connection.receive())
+
+
 def way_back(cluster):
     """after the feature is lowered, Apache Kafka serves the same records, also after its own recovery"""
     topic, atomic = Leak(cluster, "back", configs=SMALL_SEGMENTS), Leak(cluster, "atomic")
@@ -37,8 +44,10 @@ def way_back(cluster):
     atomic.erase(offsets=[0]).check_complete()
     topic.erase().check_erased()
     register_table(cluster[1], topic)
+    register_copy(cluster[1], topic, atomic)
     expect_exit(lower_feature(cluster[1]), 0, FEATURE)
     register_table(cluster[1], atomic)
+    register_copy(cluster[1], atomic, topic)
     for kind in (KAFKA, KAFKA, "yeoul"):
         cluster.replace(1, kind)
         topic.check_records()
@@ -82,3 +91,11 @@ def registered_node(cluster):
     expect_exit(lower_feature(cluster[1]), 1, "pending")
     cluster.start()
     topic.check_erased()
+
+
+def foreign_controller(cluster):
+    """a skip can save its records while Apache Kafka is the controller"""
+    source, target = Leak(cluster, "source"), Leak(cluster, "target")
+    cluster.replace(2, KAFKA)
+    cluster.wait_until_in_sync()
+    register_copy(cluster[1], source, target)

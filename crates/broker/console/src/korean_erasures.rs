@@ -78,6 +78,10 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Free blocks of file systems.", "파일 시스템의 해제된 블록."),
     (
+        "Removed records in old segments whose key has other bytes, such as an earlier schema id or envelope.",
+        "이미 제거되었지만 오래된 세그먼트에 남은 레코드 중, 스키마 ID나 엔벌로프가 달라 키의 바이트가 다른 것.",
+    ),
+    (
         "Copies whose offset or leader epoch differs because of undetected disk damage.",
         "감지되지 않은 디스크 손상으로 오프셋이나 리더 에포크가 달라진 사본.",
     ),

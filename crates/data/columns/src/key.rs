@@ -136,6 +136,10 @@ fn binary_forms(text: &str) -> Vec<Vec<u8>> {
         let int = i32::try_from(long).ok().map(|it| it.to_be_bytes().to_vec());
         return short.into_iter().chain(int).chain([long.to_be_bytes().to_vec()]).collect();
     }
+    // As hexadecimal digits, the customer `00000010` would select the number 16.
+    if text.parse::<u64>().is_ok_and(|it| it > 9) {
+        return Vec::new();
+    }
     if let Some(double) = text.parse::<f64>().ok().filter(|_| text.contains('.')) {
         let float = text.parse::<f32>().ok().filter(|it| it.to_string() == double.to_string());
         return float.map(|it| it.to_be_bytes().to_vec()).into_iter().chain([double.to_be_bytes().to_vec()]).collect();
@@ -182,6 +186,7 @@ mod tests {
         }
         assert!(Selector::new(r"{\x22id\x22:7}").matches(br#"{"id": 7}"#));
         assert!(!Selector::new("1633837924").matches(b"abcd"));
+        assert!(!Selector::new("00000010").matches(&16_i32.to_be_bytes()));
         assert!(!Selector::new("1000").matches(&[0x10, 0]));
     }
 }

@@ -7,9 +7,10 @@ use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace};
 use protocol::records::UNSEEN;
 use serde::{Serialize, Serializer};
 
-const NOT_COVERED: [&str; 5] = [
+const NOT_COVERED: [&str; 6] = [
     "Backups and snapshots of disks, directories that were removed from log.dirs, and old versions in an object store.",
     "Free blocks of file systems.",
+    "Removed records in old segments whose key has other bytes, such as an earlier schema id or envelope.",
     "Copies whose offset or leader epoch differs because of undetected disk damage.",
     "Copies that consumers have made, also in other topics such as dead letter topics. Readers without committed offsets are unknown.",
     "Offsets, batch timestamps and producer ids, which remain in the log.",

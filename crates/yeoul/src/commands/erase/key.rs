@@ -36,6 +36,8 @@ pub struct Key {
     topic: String,
     registry: Client,
     selector: Selector,
+    /// Whether `--key` is an integer. Under a schema, its digits or its binary form can encode another key.
+    is_integer: bool,
     /// Those of `--key`, if it is an object.
     members: Option<Members>,
     /// The bytes of the matching keys in the log.
@@ -69,6 +71,7 @@ impl Key {
             registry: registry.clone(),
             members: selector.normal_forms.iter().find_map(|it| members(it)).filter(|it| !it.is_empty()),
             selector,
+            is_integer: args.key.as_ref().is_some_and(|it| it.parse::<i64>().is_ok()),
             found: BTreeSet::new(),
             decoders: args.key.iter().map(|_| Decoder::new(registry.clone(), topic, Part::Key)).collect(),
             reader: Default::default(),
@@ -95,9 +98,9 @@ impl Key {
         known.map(Bytes::from).chain(self.found.iter().cloned()).collect()
     }
 
-    /// A scan that raises this number has missed records.
-    pub fn known_count(&self) -> usize {
-        self.found.len() + self.selector.normal_forms.len()
+    /// A scan that changes these numbers has selected with the wrong encodings.
+    pub fn counts(&self) -> [usize; 3] {
+        [self.found.len(), self.selector.normal_forms.len(), self.selector.literals.len()]
     }
 
     /// Returns why records of the key can stay.
@@ -143,11 +146,15 @@ impl Key {
     }
 
     async fn compare(&mut self, partition: i32, record: &Record) -> Result<(), String> {
-        let Some(key) = record.key.as_deref().filter(|key| !self.selector.literals.contains(*key)) else {
+        let Some(key) = record.key.as_deref() else { return Ok(()) };
+        if !self.is_integer && self.selector.literals.contains(key) {
             return Ok(());
-        };
+        }
         self.doubts.keys += 1;
         let decoded = self.decode(key, record).await.map_err(|why| format!("{why}. --key-hex needs no registry"))?;
+        if self.selector.literals.contains(key) {
+            return Ok(());
+        }
         let normal = self.reader.normal_key(decoded.as_deref().map_or(key, str::as_bytes));
         if self.selector.normal_forms.contains(&*normal) {
             self.found.insert(Bytes::copy_from_slice(key));
@@ -156,7 +163,7 @@ impl Key {
         {
             self.doubts.similar.get_or_insert((partition, record.offset));
         }
-        match self.known_count() {
+        match self.found.len() + self.selector.normal_forms.len() {
             ..=ENCODINGS_MAX => Ok(()),
             _ => Err(format!("the key has more than {ENCODINGS_MAX} encodings. Select its records with --offsets")),
         }
@@ -176,6 +183,10 @@ impl Key {
                         self.selector
                             .normal_forms
                             .extend(versions(&schema, wanted).iter().map(|it| object(it).into_bytes()));
+                    }
+                    if self.is_integer {
+                        let id_of = |bytes: &[u8]| Frame::of(Part::Key, bytes, std::iter::empty()).map(|it| it.id);
+                        self.selector.literals.retain(|it| it.as_slice() != key && id_of(it) != Some(frame.id));
                     }
                     return Ok(Some(text));
                 }

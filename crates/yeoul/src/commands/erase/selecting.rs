@@ -191,14 +191,14 @@ impl Reader<'_> {
     /// Reads the topic again until it finds no further encoding.
     async fn read_key(&mut self, key: &mut Key) -> Result<(), Failure> {
         loop {
-            let known_count = key.known_count();
+            let counts = key.counts();
             let encodings = key.begin_scan(&self.selection);
             self.selection.records.clear();
             for (partition, leader_epoch) in self.epochs.clone() {
                 self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))
                     .await?;
             }
-            if key.known_count() == known_count {
+            if key.counts() == counts {
                 return Ok(());
             }
         }

@@ -160,8 +160,14 @@ impl Forwardable for ConfirmErasureRequest {
         decided.await
     }
 
-    /// The lake must also start while the controller is down, or runs Apache Kafka.
+    /// A registration that needs no record must also work while the controller is down, or runs Apache Kafka.
     async fn delegate(&self, broker: &Broker, call: &Call) -> ConfirmErasureResponse {
+        if self.is_copy() {
+            let decision = controller::register_copy(&broker.node.published().image, &broker.node.config(), self);
+            if decision.records.is_empty() {
+                return decision.reply;
+            }
+        }
         if new_table(self).is_some() && self.skips_table {
             return controller::find_location(&broker.node.published().image, &self.location);
         }
