@@ -24,7 +24,9 @@ type Values<'a> = BTreeMap<[u8; 16], &'a Target>;
 impl Cluster<'_> {
     /// Searches the disks as soon as an erasure is complete. A snapshot brings records back, so then only the end of the run counts.
     pub(super) fn check_new_receipts(&self) {
-        if self.clients.erasures.has_new_receipt.take() && !self.clients.events.contains(Event::RestoredSnapshot) {
+        let has_restored =
+            [Event::RestoredSnapshot, Event::RestoredController].into_iter().any(|it| self.clients.events.contains(it));
+        if self.clients.erasures.has_new_receipt.take() && !has_restored {
             self.check_receipts();
             self.search_store(|_| true);
         }

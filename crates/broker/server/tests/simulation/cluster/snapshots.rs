@@ -58,9 +58,9 @@ impl Cluster<'_> {
         let epoch = newest_epoch.filter(|_| self.below(3) > 0);
         info!(node = self.nodes[index].id, keeps_epoch = epoch.is_some(), "the operator restores a snapshot");
         put_back(&self.nodes[index], &snapshot, epoch);
+        self.clients.events.add(Event::RestoredController);
         self.run_until("the node returns", |cluster| cluster.nodes[index].serves_or_is_retired());
         self.run_for(SETTLING);
-        self.clients.events.add(Event::RestoredController);
     }
 
     /// Takes a snapshot of a node, and lets the cluster work, so that the snapshot is outdated.
