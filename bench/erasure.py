@@ -24,11 +24,9 @@ from tests.data.lake.lakes import Lake
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import COMBINED, SECONDS_MAX
-from tests.harness.erasures import erase_json, erase_offsets, segment_files
+from tests.harness.erasures import ask, erase_json, erase_offsets, segment_files
 from tests.harness.replica_logs import directory_of, records_in
 from tests.replication.cluster.topics import Topic, expect
-from tests.storage.erasure.leaks import Leak
-from tests.storage.erasure.limits import ask
 
 PAIRS = int(os.environ.get("PAIRS", "21"))
 SMALL_SEGMENT_BYTES = max(1 << 20, int(SCALE * 100e6))
@@ -153,7 +151,7 @@ def cpu_round(cluster, name):
 def add_largest_erasures(node, topic, count):
     """They match no record, and wait for a table with the longest obstacle."""
     names, ids = ["n" * 4072], [str(uuid.uuid4()) for _ in range(count)]
-    request = {"topic_id": topic.id(), "topic_name": topic.name, "reason": "r" * 1000, "passed_groups": names, "dead_letter_topics": names}
+    request = {"topic_id": topic["topic_id"], "topic_name": topic["name"], "reason": "r" * 1000, "passed_groups": names, "dead_letter_topics": names}
     with contextlib.closing(node.connect()) as connection:
         connection.socket.settimeout(SECONDS_MAX)
         for erasure_id in ids:
@@ -165,12 +163,14 @@ def add_largest_erasures(node, topic, count):
 def memory():
     """The peak includes the requests, a list, and the start of a lake."""
     with running([COMBINED]) as cluster:
-        node, topic = cluster[1], Leak(cluster, "e" * 200).add(".")
+        node, name = cluster[1], Topic(cluster, "e" * 200, [1]).name
+        fill(cluster, name, 1)
+        (topic,) = node.ask("Metadata", 12, {"topics": [{"name": name}]})["topics"]
         with ThreadPoolExecutor(CONNECTIONS) as pool:
             list(pool.map(lambda _: add_largest_erasures(node, topic, ERASURES_MAX // CONNECTIONS), range(CONNECTIONS)))
         for table in ("before", "after"):
             cluster.start()
-            Leak(cluster, table, configs={"yeoul.table.enable": "true"}).add(".")
+            fill(cluster, Topic(cluster, table, [1], {"yeoul.table.enable": "true"}).name, 1)
             with Lake(node) as lake:
                 check(len(erase_json(node, "--list")["erasures"]) == ERASURES_MAX, "the list lacks erasures")
                 wait_until(lambda table=table: table in str(lake.get("namespaces/topics/tables")), 5 * SECONDS_MAX, "the lake has the table")

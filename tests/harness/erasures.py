@@ -60,6 +60,12 @@ def copies(value, *nodes):
     return sorted(path for node in nodes for path in of_node(node))
 
 
+def ask(connection, api, **fields):
+    """Sends a request that only Yeoul knows, and returns its response."""
+    connection.send(api, 0, fields, client_id="yeoul-report")
+    return connection.receive()
+
+
 def run_erase(broker, *words):
     """(exit code, output, errors) of the command."""
     command = [yeoul_binary(), "erase", "--bootstrap-server", broker.bootstrap, *map(str, words)]

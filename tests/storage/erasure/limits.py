@@ -6,7 +6,7 @@ from contextlib import closing
 
 from tests.harness.batch import WRITTEN_MS
 from tests.harness.checks import check, same
-from tests.harness.erasures import erase_json, run_erase
+from tests.harness.erasures import ask, erase_json, run_erase
 from tests.operations.security.guarded import Client, acl
 from tests.replication.cluster.topics import expect
 from tests.replication.cluster.voters import expect_exit
@@ -14,11 +14,6 @@ from tests.storage.erasure.command import Login
 from tests.storage.erasure.leaks import Leak
 
 OFFSET_OUT_OF_RANGE = 1
-
-
-def ask(connection, api, **fields):
-    connection.send(api, 0, fields, client_id="yeoul-report")
-    return connection.receive()
 
 
 def future_offset(cluster):
