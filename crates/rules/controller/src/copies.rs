@@ -15,9 +15,9 @@ use protocol::messages::{
 use crate::Decision;
 use crate::update_features::obstacle_to_raising;
 
-/// A topic with more sources counts as a copy of [`ANY_TOPIC`]. A refusal would stop a share group.
+/// Beyond this, a topic counts as a copy of all topics with the common prefix of its sources, which it stores as `PREFIX*`.
+/// A refusal would stop a share group.
 const SOURCES_MAX: usize = 100;
-const ANY_TOPIC: &str = "*";
 
 /// Decides a ConfirmErasure that [is a copy](ConfirmErasureRequest::is_copy). A repetition causes no record.
 ///
@@ -35,15 +35,17 @@ pub fn register_copy(
     let known = sources(image, &target);
     let mut new = sources(image, &source);
     new.insert(&request.copy_source);
-    new.retain(|name| !known.contains(name) && *name != request.copy_target);
+    new.retain(|name| !known.iter().any(|it| covers(it, name)) && *name != request.copy_target);
     let cannot_erase = || obstacle_to_raising(image, config, ERASURE_VERSION, "erase records").is_some();
-    if new.is_empty() || known.contains(ANY_TOPIC) || cannot_erase() {
+    if new.is_empty() || cannot_erase() {
         return Decision::unchanged(ConfirmErasureResponse::default());
     }
-    if known.len() + new.len() > SOURCES_MAX {
-        new = [ANY_TOPIC].into();
-    }
-    let mut records = Vec::from_iter(new.into_iter().map(|name| record(&target, name, true)));
+    let mut records = if known.len() + new.len() > SOURCES_MAX {
+        let prefix = known.union(&new).copied().reduce(common_prefix).unwrap_or_default();
+        vec![record(&target, &format!("{prefix}*"), true)]
+    } else {
+        new.into_iter().map(|name| record(&target, name, true)).collect()
+    };
     // Each registration removes one of a deleted topic, so these cannot pile up.
     if let Some(deleted) = image.configs.of_type(ResourceType::COPY).find(|it| topic_name(image, it).is_none()) {
         records.extend(sources(image, deleted).into_iter().map(|name| record(deleted, name, false)));
@@ -53,7 +55,7 @@ pub fn register_copy(
 
 /// Returns the other topics that can have copies from a topic with this name.
 pub fn copy_topics(image: &Image, source: &str) -> BTreeSet<String> {
-    let is_copy = |it: &&ConfigResource| image.configs.of(it).any(|(name, _)| name == source || name == ANY_TOPIC);
+    let is_copy = |it: &&ConfigResource| image.configs.of(it).any(|(name, _)| covers(name, source));
     let copies = image.configs.of_type(ResourceType::COPY).filter(is_copy);
     copies.filter_map(|it| topic_name(image, it)).filter(|name| name != source).collect()
 }
@@ -66,6 +68,15 @@ pub(crate) fn remaining_copies(image: &Image, request: &EraseRecordsRequest) -> 
         topics.remove(covered);
     }
     topics.into_iter().collect()
+}
+
+fn covers(stored: &str, topic: &str) -> bool {
+    stored.strip_suffix('*').map_or(stored == topic, |prefix| topic.starts_with(prefix))
+}
+
+/// The names of topics are ASCII.
+fn common_prefix<'a>(one: &'a str, other: &'a str) -> &'a str {
+    &one[..one.bytes().zip(other.bytes()).take_while(|(left, right)| left == right).count()]
 }
 
 fn resource(topic: &Topic) -> ConfigResource {

@@ -77,6 +77,18 @@ fn a_receipt_names_the_copies_of_copies_unless_they_are_deleted_or_covered() {
     assert!(copy_topics(cluster.image(), "second").is_empty());
 }
 
+#[test]
+fn a_copy_of_very_many_topics_stays_out_of_the_receipts_of_other_prefixes() {
+    let cluster = &mut cluster();
+    for id in 10..120 {
+        let source = format!("shop.{id}");
+        cluster.apply(&[TopicRecord { name: source.clone(), topic_id: Uuid([id; 16]) }.into()]);
+        let copy = ConfirmErasureRequest::of_copy(-1, &source, "t");
+        cluster.run(|context| register_copy(context.image, context.config, &copy));
+    }
+    assert_eq!(["shop.10", "shop.119", "payroll"].map(|source| copy_topics(cluster.image(), source).len()), [1, 1, 0]);
+}
+
 fn confirmation(node_id: i32, obstacle: &str) -> ConfirmErasureRequest {
     ConfirmErasureRequest {
         erasure_ids: vec![ID, ID],
