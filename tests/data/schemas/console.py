@@ -120,6 +120,7 @@ def produces(broker):
     browser.submit(browser.get("/topics/stock/produce?partition=0&offset=1"), "Produce message", value='{"n": 4}')
     browser.api("/topics/stock/messages", "POST", {"copy_of": {"partition": 0, "offset": 0}}, 201)
     check("does not fit" in str(browser.api("/topics/stock/messages", "POST", {"value": '{"n": "x"}'}, 400)), "the error has no reason")
+    browser.api("/topics/stock/messages", "POST", {"value": {"base64": "eA=="}}, 400)
     browser.api("/topics/stock/messages", "POST", {"value": "x", "value_schema": "none", "partition": 0}, 201)
     same(stored(browser, "stock", 2, "key"), avro(key_id, "string", "b"))
     same([stored(browser, "stock", offset) for offset in range(2, 6)], [*(avro(value_id, item, {"n": n}) for n in (3, 4, 1)), b"x"])
@@ -141,6 +142,10 @@ def produces_without_subject(broker):
     browser.api("/topics/bank/messages", "POST", {**message, "value_schema": str(withdrawal)}, 201)
     browser.api("/topics/east.bank/messages", "POST", message, 201)
     same([stored(browser, topic, 1) for topic in ("bank", "east.bank")], [framed(withdrawal, b"\x02"), framed(deposit, b"\x02")])
+    write(broker, "bank", (None, b"plain"))
+    same(browser.api("/topics/bank/messages?partition=0&offset=2")["messages"][0]["value"].get("lacks_schema"), True)
+    write(broker, "elsewhere", (framed(98, b"abcd"), framed(99, b"abcd")))
+    check("schema 98 is unknown" in str(browser.api("/topics/elsewhere/messages", "POST", {"key": "k"}, 400)), "the tombstone has another error")
 
 
 def stored(browser, topic, offset, part="value"):
@@ -202,6 +207,9 @@ def without_own_registry(other):
         restart(broker, f"http://user:hush@127.0.0.1:{closed.getsockname()[1]}")
         for path, status in [("/topics/orders", 200), ("/schemas", 503), ("/sql?q=from+orders", 503)]:
             check(b"hush" not in browser.get(path, status).says("is unavailable").body + broker.log.read_bytes(), "the password appears")
+        write(broker, "notes", (None, b"plain"))
+        for topic, status in [("notes", 201), ("orders", 503)]:
+            browser.api(f"/topics/{topic}/messages", "POST", {"key": "k", "value": "{}"}, status)
 
 
 @patch.dict(os.environ, PATH=f"{Path(sys.executable).parent}:{os.environ['PATH']}")

@@ -178,6 +178,16 @@ pub enum Decoded<T> {
 #[error("{0}")]
 pub struct Unavailable(pub String);
 
+/// The subjects of `TopicRecordNameStrategy` count only for values, because they do not name their part.
+async fn has_live_subject(client: &Client, topic: &str, part: Part) -> bool {
+    match client.latest(&part.subject(topic)).await {
+        Err(Error::Unknown(_)) if part == Part::Value => {
+            client.record_subjects(topic).await.is_ok_and(|it| !it.is_empty())
+        }
+        latest => latest.is_ok(),
+    }
+}
+
 enum Entry<S> {
     Found(Relation, Result<Arc<S>, String>),
     Missing { why: String, is_denied: bool, poll: u64, until: Instant },
@@ -270,9 +280,8 @@ impl<S> Decoder<S> {
     pub async fn has_schema(&mut self) -> bool {
         if !self.uses_registry && self.has_live_subject.is_none() {
             let client = self.client.clone().retrying(Duration::ZERO);
-            let subject = self.part.subject(&self.topic);
-            let latest = tokio::time::timeout(SUBJECT_PATIENCE, Box::pin(client.latest(&subject))).await;
-            self.has_live_subject = Some(matches!(latest, Ok(Ok(_))));
+            let lookup = Box::pin(has_live_subject(&client, &self.topic, self.part));
+            self.has_live_subject = Some(tokio::time::timeout(SUBJECT_PATIENCE, lookup).await.unwrap_or(false));
         }
         self.uses_registry || self.has_live_subject == Some(true)
     }

@@ -1,6 +1,6 @@
 //! Links a schema with its imports. An import is built in or a reference, never a file or a URL.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use data_encoding::BASE64;
 use prost_reflect::prost::Message;
@@ -78,6 +78,10 @@ fn parse(name: &str, text: &str) -> Result<FileDescriptorProto, String> {
     FileDescriptorProto::decode(&*bytes).map_err(located)
 }
 
+fn unknown_import(name: &str) -> String {
+    format!("the import \"{name}\" is unknown. Register that file, and add a reference with this name")
+}
+
 struct Linker<'a> {
     references: BTreeMap<&'a str, &'a str>,
     pool: DescriptorPool,
@@ -100,9 +104,7 @@ impl Linker<'_> {
         match (standard(name), built_in(name).as_deref().or(self.references.get(name).copied())) {
             (Some(file), _) => self.add(name, file, None),
             (_, Some(text)) => self.add_text(name, text),
-            _ => {
-                Err(format!("the import \"{name}\" is unknown. Register that file, and add a reference with this name"))
-            }
+            _ => Err(unknown_import(name)),
         }
     }
 
@@ -130,7 +132,32 @@ impl Linker<'_> {
         if self.limits.uses_meta && !file.dependency.iter().any(|import| import == META) {
             file.dependency.push(META.to_owned());
         }
-        self.add(name, file, bytes)
+        let dropped = if bytes.is_none() { self.drop_unknown_imports(&mut file) } else { None };
+        self.add(name, file, bytes).map_err(|why| match dropped {
+            Some(import) => format!("{why}, and {}", unknown_import(&import)),
+            None => why,
+        })
+    }
+
+    /// Confluent's registry ignores an import without a reference, such as `validate/validate.proto`. Returns the first of them.
+    fn drop_unknown_imports(&self, file: &mut FileDescriptorProto) -> Option<String> {
+        let is_unknown = |name: &str| {
+            name.ends_with(".proto")
+                && !self.references.contains_key(name)
+                && built_in(name).is_none()
+                && DescriptorPool::global().get_file_by_name(name).is_none()
+        };
+        let first = file.dependency.iter().find(|name| is_unknown(name))?.clone();
+        let public = BTreeSet::from_iter(std::mem::take(&mut file.public_dependency));
+        let imports = std::mem::take(&mut file.dependency).into_iter().zip(0_i32..);
+        for (name, index) in imports.filter(|(name, _)| !is_unknown(name)) {
+            if public.contains(&index) {
+                file.public_dependency.push(file.dependency.len() as i32);
+            }
+            file.dependency.push(name);
+        }
+        file.weak_dependency.clear();
+        Some(first)
     }
 
     /// Only the `bytes` of a descriptor have its custom options.

@@ -131,6 +131,17 @@ fn identity_ignores_spelling_but_not_options_or_the_order_of_messages() {
 }
 
 #[test]
+fn an_import_needs_a_reference_only_for_its_types() {
+    let rest = "import public 'google/type/date.proto'; message A { google.type.Date day = 1 [(rules).set = true]; }";
+    assert_eq!(
+        proto3(&format!("import 'rules.proto'; {rest}")).serialized().unwrap(),
+        proto3(rest).serialized().unwrap()
+    );
+    let why = parse("import 'b.proto'; message A { optional B b = 1; }", &[]).err().unwrap();
+    assert!(why.contains("\"b.proto\" is unknown"), "{why}");
+}
+
+#[test]
 fn an_import_is_built_in_or_a_reference_but_never_a_file() {
     let names = include_str!("../../src/protobuf/built_in.txt").lines().filter_map(|line| line.split(' ').next());
     proto3(&String::from_iter(names.filter(|name| *name != "#").map(|name| format!("import '{name}';"))));

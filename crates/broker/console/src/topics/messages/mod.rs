@@ -259,8 +259,20 @@ pub(super) async fn read_one(
     }
 }
 
-/// Returns the schemas of the newest keys or values. It is empty if most of them have none.
-pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>, of_keys: bool) -> Result<BTreeSet<SchemaId>> {
+/// What the newest messages of a topic show about its schemas.
+#[derive(Default)]
+pub(super) struct RecentSchemas {
+    /// Those of the keys, and those of the values. A set is empty if most of these fields have none.
+    pub ids: [BTreeSet<SchemaId>; 2],
+    /// Whether there are values, and no field names a schema.
+    pub is_plain: bool,
+}
+
+/// Without the permission `Read`, the topic counts as empty.
+pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>) -> Result<RecentSchemas> {
+    if !cx.allows(Operation::Read, ResourceType::Topic, &topic.name) {
+        return Ok(RecentSchemas::default());
+    }
     let selection = Selection {
         topic,
         partition: None,
@@ -272,12 +284,17 @@ pub(super) async fn recent_schemas(cx: &Context, topic: Arc<Topic>, of_keys: boo
         limit: 20,
     };
     let (found, summary) = reading::read(cx, selection).await?;
-    let fields: Vec<Excerpt> = found.into_iter().filter_map(|it| if of_keys { it.key } else { it.value }).collect();
-    // A binary key or a number often resembles an unknown id.
-    let counts_unknown = !of_keys && summary.undecoded.is_some();
-    let ids: Vec<SchemaId> =
-        fields.iter().filter_map(|it| if counts_unknown { it.schema } else { it.decoded_with() }).collect();
-    Ok(if 2 * ids.len() >= fields.len() { BTreeSet::from_iter(ids) } else { BTreeSet::new() })
+    let keys: Vec<&Excerpt> = found.iter().filter_map(|it| it.key.as_ref()).collect();
+    let values: Vec<&Excerpt> = found.iter().filter_map(|it| it.value.as_ref()).collect();
+    let is_plain = !values.is_empty() && keys.iter().chain(&values).all(|it| it.schema.is_none());
+    // A binary key or a number often resembles an unknown id. It alone causes no such note.
+    let counts_unknown = summary.undecoded.is_some();
+    let ids = [keys, values].map(|fields| {
+        let ids: Vec<SchemaId> =
+            fields.iter().filter_map(|it| if counts_unknown { it.schema } else { it.decoded_with() }).collect();
+        if 2 * ids.len() >= fields.len() { BTreeSet::from_iter(ids) } else { BTreeSet::new() }
+    });
+    Ok(RecentSchemas { ids, is_plain })
 }
 
 /// A part of a message.

@@ -8,23 +8,25 @@ use formats::remote::{self, Client};
 use metadata::Topic;
 use registry::ParserError;
 use registry::wire::{SchemaId, parse_guid};
+use tokio::sync::OnceCell;
 
 use super::draft::Draft;
 use crate::prelude::*;
 use crate::schemas::{self, Registry};
-use crate::topics::messages::recent_schemas;
+use crate::topics::messages::{RecentSchemas, recent_schemas};
 
 /// The choice that leaves a key or a value unchanged.
-pub(super) const NO_SCHEMA: &str = "none";
+const NO_SCHEMA: &str = "none";
 /// An error lists at most this many record types.
 const RECORD_TYPES_MAX: usize = 20;
 
 /// Encodes the key and the value, unless they already name a schema. A choice is an id, [`NO_SCHEMA`], or empty for the topic's schema.
 pub(super) async fn encoded(cx: &Context, topic: &Arc<Topic>, mut draft: Draft, choices: [&str; 2]) -> Result<Draft> {
     let client = Client::through(Box::new(Registry::new(cx)));
+    let recent = OnceCell::new();
     for (part, field) in [(Part::Key, &mut draft.key), (Part::Value, &mut draft.value)] {
         let Some(bytes) = field.as_mut().filter(|bytes| !names_schema(part, bytes, &draft.headers)) else { continue };
-        let encoder = Encoder { cx, client: &client, topic, part };
+        let encoder = Encoder { cx, client: &client, recent: &recent, topic, part };
         if let Some(id) = encoder.chosen(choices[part as usize].trim()).await? {
             *bytes = encoder.encode(id, bytes).await?.into();
         }
@@ -39,6 +41,7 @@ fn names_schema(part: Part, bytes: &[u8], headers: &[protocol::records::Header])
 struct Encoder<'a> {
     cx: &'a Context,
     client: &'a Client,
+    recent: &'a OnceCell<RecentSchemas>,
     topic: &'a Arc<Topic>,
     part: Part,
 }
@@ -69,11 +72,16 @@ impl Encoder<'_> {
 
     /// The subjects of a mirrored topic and those of `RecordNameStrategy` do not name the topic. Only its messages show them.
     async fn topic_schemas(&self) -> Result<BTreeSet<SchemaId>> {
-        let ids = self.latest_versions().await.map_err(|error| self.unreadable(error))?;
-        if ids.is_empty() && self.cx.allows(Operation::Read, ResourceType::Topic, &self.topic.name) {
-            return recent_schemas(self.cx, Arc::clone(self.topic), self.part == Part::Key).await;
+        let failure = match self.latest_versions().await {
+            Ok(ids) if !ids.is_empty() => return Ok(ids),
+            latest => latest.err(),
+        };
+        let recent = self.recent.get_or_try_init(|| recent_schemas(self.cx, Arc::clone(self.topic))).await?;
+        match failure {
+            // A topic without schemas must not depend on the registry.
+            Some(error) if !recent.is_plain => Err(self.unreadable(error)),
+            _ => Ok(recent.ids[self.part as usize].clone()),
         }
-        Ok(ids)
     }
 
     async fn latest_versions(&self) -> Result<BTreeSet<SchemaId>, remote::Error> {

@@ -15,7 +15,7 @@ use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData
 use protocol::records::{BatchBuilder, Header};
 
 use self::draft::{Draft, Fields};
-use self::encoding::{NO_SCHEMA, encoded};
+use self::encoding::encoded;
 use super::header::{check_partition, find, find_previewed, parse_partition};
 use super::leaders::{CHANGE_TIMEOUT_MS, Failures, by_leader, check, only, reasons, unanswered, unavailable};
 use super::messages::{Encoding, is_internal, partition_for_key, read_one};
@@ -66,7 +66,7 @@ struct NewMessage {
     value: Option<Content>,
     #[serde(default)]
     headers: Vec<NewHeader>,
-    /// The id of the key's schema, or `none`. The default is the topic's schema, and `none` for `base64`.
+    /// The id of the key's schema, or `none`. The default is the topic's schema. Bytes that name a schema stay unchanged.
     key_schema: Option<String>,
     /// The same for the value.
     value_schema: Option<String>,
@@ -104,11 +104,7 @@ async fn create(cx: Context, new: NewMessage) -> Result<ProducedMessage> {
     check_topic(&cx, &topic)?;
     let (requested, dry_run) = (new.partition.or(new.copy_of.map(|place| place.partition)), new.dry_run);
     let is_empty = new.key.is_none() && new.value.is_none();
-    let choice = |choice: &Option<String>, content: &Option<Content>| match (choice, content) {
-        (None, Some(Content::Binary { .. })) => NO_SCHEMA.to_owned(),
-        _ => choice.clone().unwrap_or_default(),
-    };
-    let (key_schema, value_schema) = (choice(&new.key_schema, &new.key), choice(&new.value_schema, &new.value));
+    let [key_schema, value_schema] = [&new.key_schema, &new.value_schema].map(|it| it.clone().unwrap_or_default());
     let draft = match new.copy_of {
         Some(place) if is_empty && new.headers.is_empty() => original(&cx, &topic, place).await?,
         None if !is_empty => draft_of(&cx, new)?,
