@@ -145,6 +145,11 @@ impl ConnectType {
         (is_logical || is_bytes).then_some(ConnectType(schema))
     }
 
+    /// Returns `None` for bytes, and for a decimal with a fixed scale.
+    pub fn logical(&self) -> Option<Logical> {
+        Logical::named(self.0.name.as_deref()?)
+    }
+
     /// Returns false and writes nothing if the value has another form, such as a decimal that is a number.
     pub fn write(&self, document: &Document, index: usize, out: &mut Payload) -> bool {
         out.write_typed(&self.0, document, index).is_some()

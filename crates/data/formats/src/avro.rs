@@ -15,6 +15,7 @@ use columns::{Logical, Payload, PreparedName};
 use registry::{Flaw, Parsed, Role};
 
 use crate::Language;
+pub use encode::{decimal, time_count};
 use print::Style;
 
 /// Each flaw repeats names, so all flaws can be far longer than the schema.

@@ -299,17 +299,23 @@ fn rank(branch: &Node, value: Value, members: usize) -> u8 {
 
 fn integer(meaning: Meaning, value: Value) -> Option<i128> {
     let text = value.document.text(value.index);
-    let (nanos, unit_ns) = match (value.kind(), meaning) {
-        (Json::Integer, _) => return text.parse().ok(),
-        (Json::Decimal, _) if value.origin == Origin::User => return Number::parse(&text)?.scaled(0),
-        (_, Meaning::Logical(Logical::Time(kind, unit_ns))) => {
-            (parse_time(&text, kind == Primitive::Timestamptz)?, unit_ns?)
-        }
-        (_, Meaning::Logical(Logical::TimeOfDay(unit_ns))) => {
+    match (value.kind(), meaning) {
+        (Json::Integer, _) => text.parse().ok(),
+        (Json::Decimal, _) if value.origin == Origin::User => Number::parse(&text)?.scaled(0),
+        (_, Meaning::Logical(logical)) => time_count(logical, &text),
+        _ => None,
+    }
+}
+
+/// Returns a time in the units of its type. It never rounds.
+pub fn time_count(logical: Logical, text: &str) -> Option<i128> {
+    let (nanos, unit_ns) = match logical {
+        Logical::Time(kind, unit_ns) => (parse_time(text, kind == Primitive::Timestamptz)?, unit_ns?),
+        Logical::TimeOfDay(unit_ns) => {
             let time: NaiveTime = text.parse().ok()?;
             (i128::from(time.num_seconds_from_midnight()) * 1_000_000_000 + i128::from(time.nanosecond()), unit_ns)
         }
-        _ => return None,
+        Logical::VariableDecimal => return None,
     };
     (nanos % i128::from(unit_ns) == 0).then(|| nanos / i128::from(unit_ns))
 }
@@ -337,7 +343,7 @@ fn binary(meaning: Meaning, value @ Value { document, index, .. }: Value) -> Opt
 }
 
 /// Returns the unscaled value and the scale, which is the text's own unless one is given. `None` if that would round.
-fn decimal(text: &str, scale: Option<i32>, precision: usize) -> Option<(Vec<u8>, i32)> {
+pub fn decimal(text: &str, scale: Option<i32>, precision: usize) -> Option<(Vec<u8>, i32)> {
     let unsigned = text.strip_prefix('-').unwrap_or(text);
     let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));

@@ -61,7 +61,7 @@ impl JsonSchema {
     }
 
     /// In a union of several types, a value does not show which one it has.
-    fn connect_type(&self, ids: &[Id]) -> Option<&ConnectType> {
+    pub(super) fn connect_type(&self, ids: &[Id]) -> Option<&ConnectType> {
         let mut types = ids.iter().filter_map(|id| match self.node(*id) {
             Node::Typed(typed) if typed.name != "null" => Some(typed),
             _ => None,

@@ -4,6 +4,7 @@ mod bundle;
 mod compatibility;
 mod compile;
 mod decode;
+mod encode;
 mod outline;
 mod references;
 mod validate;
@@ -153,10 +154,9 @@ impl Language for JsonSchema {
     }
 
     fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
-        // The readers have limits for a value.
-        Document::parse_value(json.as_bytes(), &mut Vec::new())?;
+        let json = self.with_connect_forms(json)?;
         let validator = self.validator.get_or_init(|| validate::build(&self.source));
-        validate::validate(validator.as_ref().map_err(String::clone)?, json)?;
+        validate::validate(validator.as_ref().map_err(String::clone)?, &json)?;
         Ok(json.trim().into())
     }
 }

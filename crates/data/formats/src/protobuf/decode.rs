@@ -96,7 +96,7 @@ fn map(field: &FieldDescriptor, map: &Value, out: &mut Payload) -> Written {
 }
 
 /// Debezium's type for a `numeric` without a scale. Connect's converter keeps only the last part of its name.
-fn is_variable_decimal(message: &MessageDescriptor) -> bool {
+pub(super) fn is_variable_decimal(message: &MessageDescriptor) -> bool {
     let fields = || message.fields().map(|field| (field.number(), field.kind()));
     message.name() == "VariableScaleDecimal" && fields().eq([(1, Kind::Int32), (2, Kind::Bytes)])
 }

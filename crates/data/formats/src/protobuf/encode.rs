@@ -82,6 +82,9 @@ fn single(field: &FieldDescriptor, json: &Document, at: usize) -> Result<Value, 
         {
             Some(Value::Message(message(&kind, json, at)?))
         }
+        Kind::Message(kind) if super::decode::is_variable_decimal(&kind) => {
+            variable_decimal(kind, &json.text(at)).map(Value::Message)
+        }
         Kind::Message(kind) => known(field, kind, json, at).map(Value::Message),
         kind => scalar(&kind, json, at),
     };
@@ -128,6 +131,14 @@ fn known(field: &FieldDescriptor, kind: MessageDescriptor, json: &Document, at: 
     };
     let mut message = DynamicMessage::new(kind);
     values.into_iter().zip(1..).try_for_each(|(value, number)| message.try_set_field_by_number(number, value).ok())?;
+    Some(message)
+}
+
+fn variable_decimal(kind: MessageDescriptor, text: &str) -> Option<DynamicMessage> {
+    let (unscaled, scale) = crate::avro::decimal(text, None, usize::MAX)?;
+    let mut message = DynamicMessage::new(kind);
+    message.try_set_field_by_number(1, Value::I32(scale)).ok()?;
+    message.try_set_field_by_number(2, Value::Bytes(unscaled.into())).ok()?;
     Some(message)
 }
 

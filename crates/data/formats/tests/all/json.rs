@@ -37,6 +37,8 @@ fn the_types_of_connect_and_debezium_keep_their_meaning() {
         let value = format!(r#"{{"a":{value}}}"#);
         let text = ::columns::Reader::default().typed_key(&schema, value.as_bytes());
         assert_eq!(text, Ok(format!(r#"{{"a":{decoded}}}"#)));
+        let encoded = schema.encode(text.as_ref().unwrap()).unwrap();
+        assert_eq!(::columns::Reader::default().typed_key(&schema, &encoded), text);
         let found = columns(&schema, value.as_bytes());
         assert!(found.starts_with(&format!("a {column}")), "{found}");
     }

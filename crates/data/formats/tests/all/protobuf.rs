@@ -92,6 +92,7 @@ fn a_decimal_of_debezium_without_a_fixed_scale_is_a_number() {
     );
     let bytes = [0, 10, 5, 8, 1, 18, 1, 15];
     assert_eq!(Reader::default().typed_key(&schema, &bytes).unwrap(), r#"{"a":1.5}"#);
+    assert_eq!(schema.encode(r#"{"a":1.5}"#).unwrap(), bytes);
     assert!(columns(&schema, &bytes).starts_with("a decimal"));
 }
 
