@@ -36,7 +36,10 @@ fn is_flat(value: &Document) -> bool {
     let has = |name| value.member(0, name).is_some();
     let is_object = |name| has_object(value, name);
     let has_only_one_field = value.members(0).nth(1).is_none();
-    let is_event = has("op") && (has("after") || has("before") || is_object("source") || has_only_one_field);
+    // Connect's transform `Flatten` joins the names, but keeps the whole event.
+    let has_source =
+        || is_object("source") || has("source.connector") || (has("source_connector") && has("source_version"));
+    let is_event = has("op") && (has("after") || has("before") || has_source() || has_only_one_field);
     let is_wrapped = || has("iodebeziumop") || is_object("payload") || value.source(0) == NULL_PAYLOAD;
     !is_event && !is_object("after") && !is_object("before") && !is_wrapped()
 }

@@ -25,7 +25,7 @@ pub enum LakeError {
     TooManyKeys(usize),
     #[error(
         "the cluster knows tables in `{0}`, but that folder is missing. Mount its volume. \
-         If you have deleted the tables for good, create the folder with `mkdir`"
+         If you have deleted the tables for good, run `mkdir -p '{0}'`"
     )]
     Unmounted(String),
     #[error("the merge was cancelled")]

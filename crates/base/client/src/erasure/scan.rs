@@ -188,9 +188,8 @@ impl Scan {
                 let has_key = selection.records.last().is_some_and(|last| last.entry.partition == partition);
                 let gaps_matter = selection.is_compacted || selection.has_table || has_key;
                 let unseen_end = if gaps_matter && self.records_read < end.saturating_sub(start) { end } else { start };
-                // The table can have rows of an earlier topic, or rows that a new leader has lost. Any entry covers them.
-                let can_have_lost_rows = selection.has_table && (has_key || *leader_epoch > 0);
-                let unseen_end = unseen_end.max(can_have_lost_rows.into());
+                // The table can have rows of an earlier topic, or rows that the log has lost. Any entry covers them.
+                let unseen_end = unseen_end.max(selection.has_table.into());
                 if unseen_end > 0 {
                     encodings
                         .iter()

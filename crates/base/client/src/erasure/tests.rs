@@ -223,3 +223,12 @@ fn a_receipt_gives_reasons_and_limits_and_no_hash() {
     let text = format!("{receipt:?}");
     assert!(text.contains("Further groups") && text.contains("unregistered") && !text.contains(&key_hash.to_string()));
 }
+
+#[test]
+fn a_key_covers_the_table_of_an_empty_topic_in_its_first_epoch() {
+    for has_table in [false, true] {
+        let wanted = Wanted::Key { encodings: [Bytes::from_static(b"a")].into(), leader_epoch: 0 };
+        let selection = select_in(0..0, topic(false, has_table), wanted).unwrap();
+        assert_eq!(selection.records.len(), usize::from(has_table));
+    }
+}

@@ -39,6 +39,8 @@ pub struct Cursor {
     batches: u64,
     /// For each partition, the connection on which its log has agreed with `progress`.
     pub(super) compared: BTreeMap<i32, Connection>,
+    /// A guess for the highest timestamp of the partitions that earlier versions began to read.
+    created_ms: i64,
 }
 
 impl Cursor {
@@ -63,6 +65,7 @@ impl Cursor {
             turns: BTreeMap::new(),
             batches: 0,
             compared: BTreeMap::new(),
+            created_ms: chrono::Utc::now().timestamp_millis(),
         }
     }
 
@@ -78,14 +81,19 @@ impl Cursor {
 
     /// Returns the lowest timestamp that no record before the position has, unless the log has another history.
     pub fn unread_timestamp(&self, partition: i32) -> Option<i64> {
-        let read = self.progress.timestamps_max.get(&partition).filter(|read| **read >= 0)?;
+        let guess = self.progress.partitions.contains_key(&partition).then_some(&self.created_ms);
+        let read = self.progress.timestamps_max.get(&partition).or(guess).filter(|read| **read >= 0)?;
         read.checked_add(1)
     }
 
     /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1.
     pub fn compare(&mut self, partition: i32, offset: i64) -> Result<()> {
         let position = self.position(partition);
-        if (0..position.offset).contains(&offset) {
+        if !(0..position.offset).contains(&offset) {
+            self.progress.timestamps_max.entry(partition).or_insert(self.created_ms);
+        } else if self.progress.timestamps_max.contains_key(&partition) {
+            // Compaction can have removed the first records of the new history.
+            self.progress.lose(partition, 0..position.offset);
             return self.rewind(partition, Position { offset, ..position });
         }
         Ok(())
@@ -305,12 +313,19 @@ mod tests {
         }
         let mut cursor = Cursor::new(Progress::default(), "a".into(), 10_000);
         cursor.add(PartitionData { records: Records::Bytes(builder.build()), ..PartitionData::default() }).unwrap();
-        assert_eq!((cursor.unread_timestamp(0), at(100).unread_timestamp(0)), (Some(10), None));
+        assert_eq!(cursor.unread_timestamp(0), Some(10));
         assert!(cursor.compare(0, -1).is_ok() && cursor.compare(0, 3).is_ok());
         assert!(matches!(cursor.compare(0, 1), Err(LakeError::Truncated(0))));
         let is_lost = |(offset, timestamp)| cursor.progress.losses.can_include(0, offset, timestamp);
-        assert_eq!([(0, 5), (1, 9), (2, 7), (2, 10), (3, 7)].map(is_lost), [false, true, true, false, false]);
+        assert_eq!([(0, 5), (1, 9), (2, 7), (2, 10), (3, 7)].map(is_lost), [true, true, true, false, false]);
         assert_eq!(cursor.position(0).offset, 1);
+    }
+
+    #[test]
+    fn a_table_of_an_earlier_version_notices_another_history_once_the_log_has_confirmed_a_guess() {
+        let mut cursor = at(100);
+        assert_eq!((cursor.unread_timestamp(0), cursor.unread_timestamp(1)), (Some(cursor.created_ms + 1), None));
+        assert_eq!([50, -1, 50].map(|offset| cursor.compare(0, offset).is_ok()), [true, true, false]);
     }
 
     #[test]

@@ -56,12 +56,9 @@ struct Saved {
     /// Whether offsets can name the records of an earlier topic.
     is_recreated: bool,
     may_lack_tombstones: bool,
-    /// The records that an audit has missed although no tombstone can have vanished, as after an accepted loss.
+    /// The records that the last audit has missed although no tombstone can have vanished, as after an accepted loss.
     #[serde(default)]
     vanished: Losses,
-    /// Whether the last audit has found the row of such a record.
-    #[serde(default)]
-    has_vanished_rows: bool,
     /// The columns that have had Debezium's placeholder.
     incomplete_columns: BTreeSet<String>,
     has_tie: bool,
@@ -70,7 +67,7 @@ struct Saved {
 
 impl Saved {
     fn warnings(&self, progress: &Progress) -> Vec<String> {
-        let differences = [(progress.truncated_offsets > 0, LOST), (self.has_vanished_rows, VANISHED)];
+        let differences = [(progress.truncated_offsets > 0, LOST), (!self.vanished.is_empty(), VANISHED)];
         let differences = differences.into_iter().filter(|it| it.0).map(|(_, text)| format!("{text}. {ONLY_COPY}"));
         let differences = differences.chain(self.is_recreated.then(|| format!("{RECREATED}. {REFILL}")));
         let incomplete = self.incomplete_columns.iter().map(|name| {
@@ -155,21 +152,28 @@ impl Upserts {
         let is_lost = |row: Origin| has_unknown_losses || row.can_be_in(&progress.losses);
         let is_missing = |row: Origin| audit.lacks(row) && !is_lost(row);
         if is_late {
-            keys.delete_if(|row| is_missing(row) && !row.can_be_in(&saved.vanished), deletes);
+            let is_deleted = |row: Origin| is_missing(row) && !row.can_be_in(&saved.vanished);
+            let count = keys.origins().filter(|row| is_deleted(*row)).count();
+            if count > 0 {
+                warn!(
+                    "the lake deletes {count} rows whose records the topic lacks, because it can have missed their tombstones. \
+                     If the broker has lost these records, export the rows from the previous snapshot before it expires"
+                );
+            }
+            keys.delete_if(is_deleted, deletes);
         }
-        saved.has_vanished_rows = false;
+        saved.vanished = Losses::default();
         for row in keys.origins().filter(|row| is_missing(*row)) {
             saved.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
-            saved.has_vanished_rows = true;
         }
-        let has_unchecked_rows = audit.has_unchecked_rows || saved.has_vanished_rows || keys.origins().any(is_lost);
+        let has_unchecked_rows = audit.has_unchecked_rows || !saved.vanished.is_empty() || keys.origins().any(is_lost);
         saved.may_lack_tombstones |= is_late && has_unchecked_rows;
         saved.audited_gaps = audit.gaps;
     }
 
     /// The broker hides erased records before the lake knows their erasure, so they can seem lost.
     pub fn audit_again_after_erasure(&mut self) {
-        if self.saved.has_vanished_rows {
+        if !self.saved.vanished.is_empty() {
             self.saved.audited_gaps = 0;
         }
     }
@@ -247,11 +251,12 @@ impl Maintained {
             .chain(&missed)
             .filter(|it| self.columns.warned.insert(it.to_string()))
             .for_each(|it| warn!("{it}"));
+        let vanished = saved.filter(|saved| !saved.vanished.is_empty()).map(|_| VANISHED.to_owned());
         let values = [
             (MODE, saved.map(|_| "upsert".to_owned())),
             (STATE, saved.map(|saved| json!(saved).to_string())),
             (WARNINGS, (!warnings.is_empty()).then(|| json!(warnings).to_string())),
-            (INCOMPLETE_REASON, missed),
+            (INCOMPLETE_REASON, missed.or(vanished)),
         ];
         let (properties, mut has_changed) = (&mut self.writer.table.metadata.properties, false);
         for (key, value) in values {
@@ -310,6 +315,9 @@ impl Tables {
         let Upserts { keys, deletes, saved, .. } = upserts;
         if saved.audited_gaps != progress.gaps {
             return Some(Audit::new(keys, progress));
+        }
+        if !saved.vanished.is_empty() && !keys.origins().any(|row| row.can_be_in(&saved.vanished)) {
+            saved.vanished = Losses::default();
         }
         deletes.release_tombstones();
         keys.sweep(self.shared.keys_max, now_ms());

@@ -385,6 +385,18 @@ async fn a_row_stays_if_its_record_vanishes_before_a_tombstone_can_expire() {
 }
 
 #[tokio::test]
+async fn a_table_is_incomplete_until_the_key_of_a_vanished_record_changes() {
+    let mut lake = Lake::new(9).await;
+    ["vanished", "intact"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    lake.complete().await;
+    lake.audit(&[1], i64::MAX).await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
+    lake.produce(0, "vanished", "");
+    lake.complete().await;
+    assert_eq!((lake.property(INCOMPLETE_REASON), lake.property(WARNINGS)), ("", ""));
+}
+
+#[tokio::test]
 async fn flattened_events_delete_rows_and_keep_large_values() {
     let schema = r#"{"type":"struct","optional":true,"fields":[{"field":"v","type":"string"}]}"#;
     let wrapped_null = format!(r#"{{"schema":{schema},"payload":null}}"#);
@@ -411,6 +423,7 @@ async fn cloud_events_are_change_events_and_an_unknown_wrapper_is_an_error() {
     for (key, part) in [("a", "after"), ("b", "after"), ("a", "before")] {
         lake.produce(0, key, &format!(r#"{{"specversion":"1.0","data":{{"{part}":{{"v":1}}}}}}"#));
     }
+    lake.produce(0, "d", r#"{"before.v":1,"source.connector":"postgresql","op":"d"}"#);
     lake.produce(0, "c", r#"{"schemaId":1,"payload":{"op":"d"}}"#);
     lake.complete().await;
     assert_eq!((lake.column("v").concat(), lake.tables.errors.is_some()), ("b=1".into(), true));
