@@ -122,8 +122,12 @@ impl Bundle<'_> {
             "additionalItems" if is("items", Kind::Array) => ("items", self.link(value)),
             "items" | "contains" | "additionalProperties" | "propertyNames" | "unevaluatedItems" | "unevaluatedProperties"
             | "not" | "if" | "then" | "else" => (name, self.link(value)),
-            "allOf" | "anyOf" | "oneOf" | "prefixItems" | "properties" | "patternProperties" | "dependencies"
+            "allOf" | "anyOf" | "oneOf" | "prefixItems" | "properties" | "dependencies"
             | "dependentRequired" | "dependentSchemas" => (name, self.links(value)),
+            "pattern" if is(name, Kind::EscapedText) => (name, Value::String(portable(&json.text(value)))),
+            "patternProperties" if is(name, Kind::Object) => {
+                (name, Value::from_iter(json.members(value).map(|at| (portable(&json.text(at - 1)), self.link(at)))))
+            }
             // These keywords are flags in drafts 3 and 4.
             "exclusiveMinimum" | "exclusiveMaximum" | "required" if is(name, Kind::True) || is(name, Kind::False) => return Ok(None),
             "minimum" if is("exclusiveMinimum", Kind::True) => ("exclusiveMinimum", copy()?),
@@ -174,6 +178,14 @@ impl Bundle<'_> {
             _ => Value::Null,
         }
     }
+}
+
+/// In Java and JavaScript, the hyphen of `[\w-.]` and the bracket of `\<` are literal. The library reads a range and a word boundary.
+fn portable(pattern: &str) -> String {
+    const SPELLINGS: [(&str, &str); 5] =
+        [(r"\w-", r"\w\-"), (r"\d-", r"\d\-"), (r"\s-", r"\s\-"), (r"\<", "<"), (r"\>", ">")];
+    let respell = |part: &str| SPELLINGS.into_iter().fold(part.to_owned(), |part, (old, new)| part.replace(old, new));
+    Vec::from_iter(pattern.split(r"\\").map(respell)).join(r"\\")
 }
 
 /// A cycle is an endless chain.

@@ -172,6 +172,8 @@ fn each_keyword_accepts_and_rejects_as_its_draft_says() {
         (modern(json!({"allOf": [{"prefixItems": [true]}], "unevaluatedItems": false})), "[1]", "[1, 2]"),
         (modern(numbers), "[1]", "[null]"),
         // The drafts forbid these schemas, but registries accept them.
+        (json!({"pattern": r"^\<[\w-\.]+\>\d-\\<$"}), r#""<a-b.c>1-\\<""#, r#""<a,b>1-\\<""#),
+        (json!({"patternProperties": {r"^[\d-x]+$": false}}), r#"{"a": 1}"#, r#"{"1-x": 1}"#),
         (json!({"minimum": 1, "exclusiveMinimum": true, "$id": "my order", "examples": 1}), "2", "1"),
         (json!({"$schema": "urn:own", "required": ["a", "a"]}), r#"{"a": 1}"#, "{}"),
         (json!({"$ref": "#/$defs/List<주문>", "definitions": {"List<주문>": {"const": 1}}}), "1", "2"),
