@@ -85,6 +85,7 @@ impl Shape {
         changed: &mut dyn FnMut(&str, Change),
     ) -> Result<Shape, String> {
         let outline = schema.outline(bytes)?;
+        profile.writers.is_database = profile.stores_after;
         let is_new = outline.as_ref().is_some_and(|outline| profile.writers.add(outline));
         if is_new {
             changed(SCHEMA_ID, Change::Grown);

@@ -8,11 +8,15 @@ use crate::json::{Document, Kind};
 use crate::names::SCHEMA_NAME;
 use crate::outline::{Constant, Label, Member, Nested, Record};
 use crate::payload::Payload;
-use crate::writers::Writers;
+use crate::writers::{WARNINGS_MAX, Writers};
 
 /// The comparison of all versions with each other takes quadratic time.
 const STEPS_MAX: usize = 10_000_000;
-const FILLS_MAX: usize = 200_000;
+/// The memory for the fills of all schemas.
+const FILL_BYTES_MAX: usize = 16 << 20;
+/// The defaults that one record can get. A rewrite holds them for each row of a row group.
+const DEFAULT_BYTES_MAX: usize = 2 << 10;
+const REUSED: &str = "has another number or meaning in some versions";
 const UNRESOLVED: &str = "defaults and renamed fields can be null in some rows, because the schemas are too many or too large, or \
     an id has named two schemas. Use `coalesce` with `_schema_id`";
 
@@ -97,11 +101,11 @@ impl Resolution {
 }
 
 struct Resolver<'a> {
-    members: &'a [Member],
+    writers: &'a Writers,
     /// The records with each identity, and the ids of their schemas.
     versions: HashMap<&'a str, Vec<(&'a str, &'a Record<usize>)>>,
     steps_left: usize,
-    fills_left: usize,
+    bytes_left: usize,
     warnings: BTreeSet<String>,
 }
 
@@ -116,7 +120,7 @@ impl<'a> Resolver<'a> {
             }
         }
         let warnings = BTreeSet::new();
-        Resolver { members: &writers.members, versions, steps_left: STEPS_MAX, fills_left: FILLS_MAX, warnings }
+        Resolver { writers, versions, steps_left: STEPS_MAX, bytes_left: FILL_BYTES_MAX, warnings }
     }
 
     fn spend(&mut self, steps: usize) -> Option<()> {
@@ -124,32 +128,36 @@ impl<'a> Resolver<'a> {
         (self.steps_left > 0).then_some(())
     }
 
-    /// Returns the members of a record's other versions. Those of the highest id are last.
+    /// Returns the members of a record's other versions. Those whose defaults apply are last.
     fn others(&mut self, id: &str, record: &Record<usize>) -> Option<Vec<(usize, &'a Member)>> {
-        let mut highest_ids = BTreeMap::new();
+        let mut versions = Vec::new();
         for identity in &record.identities {
-            for (other_id, other) in self.versions.get(identity.as_str())?.clone() {
-                self.spend(1 + other.members.len())?;
-                if other.is_labeled != record.is_labeled {
-                    self.warnings.insert(format!(
-                        "only some rows have the fields of `{}` below that name, because its union has changed. \
-                         Combine both columns with `coalesce`",
-                        record.name.escape_debug()
-                    ));
-                }
-                for at in other.members.iter().filter(|_| other_id != id) {
-                    let highest = highest_ids.entry(*at).or_insert((0, ""));
-                    *highest = (other_id.len(), other_id).max(*highest);
-                }
-            }
+            versions.extend_from_slice(self.versions.get(identity.as_str())?);
+            self.spend(versions.len())?;
         }
-        let mut positions = Vec::from_iter(highest_ids.keys().copied());
-        positions.sort_by_key(|at| highest_ids[at]);
+        versions.sort_by_key(|(id, _)| (id.len(), *id));
+        // A database fills its rows when it adds a column. A later default changes none of them.
+        if !self.writers.is_database {
+            versions.reverse();
+        }
+        let (mut seen, mut positions) = (BTreeSet::new(), Vec::new());
+        for (_, other) in versions.into_iter().filter(|(other_id, _)| *other_id != id) {
+            self.spend(other.members.len())?;
+            if other.is_labeled != record.is_labeled && self.warnings.len() < WARNINGS_MAX {
+                self.warnings.insert(format!(
+                    "only some rows have the fields of `{}` below that name, because its union has changed. \
+                     Combine both columns with `coalesce`",
+                    record.name.escape_debug()
+                ));
+            }
+            positions.extend(other.members.iter().copied().filter(|at| seen.insert(*at)));
+        }
+        positions.reverse();
         self.look_up(&positions)
     }
 
     fn look_up(&self, positions: &[usize]) -> Option<Vec<(usize, &'a Member)>> {
-        positions.iter().map(|at| Some((*at, self.members.get(*at)?))).collect()
+        positions.iter().map(|at| Some((*at, self.writers.members.get(*at)?))).collect()
     }
 
     /// Returns the writer's member for each identity, also through a chain of aliases.
@@ -185,37 +193,53 @@ impl<'a> Resolver<'a> {
         let (own, others) = (self.look_up(&record.members)?, self.others(id, record)?);
         let sources = self.sources(&own, &others)?;
         let by_name: HashMap<&str, &Member> = own.iter().map(|(_, member)| (member.name.as_str(), *member)).collect();
-        let (mut fills, mut is_renumbered) = (BTreeMap::new(), false);
+        // The name of one field can be the alias of another.
+        for (at, member) in own.iter().filter(|_| !record.only_warns && !others.is_empty()) {
+            for name in member.identities.iter().filter(|it| sources[it.as_str()] != *at) {
+                self.warn(record, name, REUSED);
+            }
+        }
+        // Connect numbers the columns by their position. After it has dropped one, an equal number means no rename.
+        let mut doubts_renames = record.only_warns || self.writers.is_database;
+        let (mut fills, members) = (BTreeMap::new(), &self.writers.members);
         for (at, other) in others {
             let source = other.identities.iter().find_map(|it| sources.get(it.as_str()).copied());
             let has_default = |default: &Constant| !default.is_null() || fills.contains_key(&other.name);
             let default = other.default.as_ref().is_some_and(has_default).then_some(Fill::Default(at));
             match (by_name.get(other.name.as_str()), source.map(Fill::Copy).or(default)) {
                 (Some(member), _) if member.identities == other.identities => {}
-                (Some(_), Some(Fill::Copy(source))) if self.members[source].name == other.name => {}
+                (Some(_), Some(Fill::Copy(source))) if members[source].name == other.name => {}
                 (Some(_), _) => {
-                    is_renumbered = true;
-                    self.warn(record, other, "has another number or meaning in some versions");
-                }
-                (None, Some(Fill::Copy(_))) if record.only_warns => {
-                    self.warn(record, other, "has another name in some versions")
-                }
-                (None, Some(_)) if record.only_warns => {
-                    self.warn(record, other, "has a default, but some versions lack it")
+                    doubts_renames = true;
+                    self.warn(record, &other.name, REUSED);
                 }
                 (None, fill) => fills.extend(fill.map(|fill| (other.name.clone(), fill))),
             }
         }
-        // Connect numbers the columns by their position. After it has dropped one, an equal number means no rename.
-        fills.retain(|_, fill| !is_renumbered || matches!(fill, Fill::Default(_)));
-        self.fills_left = self.fills_left.checked_sub(fills.len())?;
+        let mut default_bytes = 0;
+        fills.retain(|name, fill| {
+            let doubt = match *fill {
+                Fill::Copy(_) => doubts_renames.then_some("has another name in some versions"),
+                Fill::Default(at) => {
+                    default_bytes += members[at].default.as_ref().map_or(0, |it| it.json.len());
+                    let is_omitted = record.only_warns || default_bytes > DEFAULT_BYTES_MAX;
+                    is_omitted.then_some("has a default, but some versions lack it")
+                }
+            };
+            doubt.inspect(|doubt| self.warn(record, name, doubt)).is_none()
+        });
+        let bytes = fills.keys().map(|name| name.len() + size_of::<(String, Fill)>()).sum();
+        self.bytes_left = self.bytes_left.checked_sub(bytes)?;
         let parents = by_name.values().filter(|member| !member.nested.is_empty());
         let nested = parents.map(|member| (member.name.clone(), member.nested.clone())).collect();
         Some(Rule { name: record.name.clone(), fills, nested })
     }
 
-    fn warn(&mut self, record: &Record<usize>, member: &Member, difference: &str) {
-        let path = format!("{}.{}", record.name, member.name);
+    fn warn(&mut self, record: &Record<usize>, field: &str, difference: &str) {
+        if self.warnings.len() >= WARNINGS_MAX {
+            return;
+        }
+        let path = format!("{}.{field}", record.name);
         self.warnings.insert(format!(
             "`{}` {difference}. Each row has what its producer wrote, so a consumer can read another value. \
              Tell the versions apart by `_schema_id`",
@@ -238,6 +262,15 @@ impl<'a> Completion<'a> {
         out.row(|out| self.write_record(row, 0, out))
     }
 
+    /// Like [`Completion::apply`], but the result has only this top-level field. `None` if the row lacks its source, or is too large.
+    pub fn field<'p>(self, row: &Document, name: &str, out: &'p mut Payload) -> Option<Document<'p>> {
+        let written = out.row(|out| {
+            out.begin_struct()?;
+            self.write_field(row, 0, name, self.rule.fills.get(name), out).map(|()| out.end())
+        });
+        written.ok().filter(|field| field.members(0).next().is_some())
+    }
+
     /// Returns the top-level field from which a field gets its value. That is the field itself, unless it was renamed.
     pub fn source(self, field: &'a str) -> &'a str {
         if let Some(Fill::Copy(source)) = self.rule.fills.get(field) { &self.members[*source].name } else { field }
@@ -256,19 +289,20 @@ impl<'a> Completion<'a> {
             }
         }
         for (name, fill) in &self.rule.fills {
-            match *fill {
-                Fill::Copy(source) => {
-                    let Member { name: source, nested, .. } = &self.members[source];
-                    let Some(at) = row.member(object, source) else { continue };
-                    self.write_value(row, at, nested, "", out.name(name))?;
-                }
-                Fill::Default(at) => {
-                    self.members[at].default.iter().for_each(|it| out.name(name).marked(&it.json, &it.marks))
-                }
-            }
+            self.write_field(row, object, name, Some(fill), out)?;
         }
         out.end();
         out.check()
+    }
+
+    fn write_field(self, row: &Document, object: usize, name: &str, fill: Option<&Fill>, out: &mut Payload) -> Written {
+        if let Some(Fill::Default(at)) = fill {
+            self.members[*at].default.iter().for_each(|it| out.name(name).marked(&it.json, &it.marks));
+            return Ok(());
+        }
+        let source = self.source(name);
+        row.member(object, source)
+            .map_or(Ok(()), |at| self.write_value(row, at, self.nested(source), "", out.name(name)))
     }
 
     fn write_value(self, row: &Document, at: usize, nested: &[Nested], containers: &str, out: &mut Payload) -> Written {
@@ -300,14 +334,13 @@ impl<'a> Completion<'a> {
 
     fn changed_fields(self, earlier: &[Rule]) -> Vec<String> {
         let root = self.rules.iter().position(|rule| std::ptr::eq(rule, self.rule)).unwrap_or_default();
-        let is_new =
-            |record: usize, name: &str, fill: Fill| match (earlier.get(record).and_then(|it| it.fills.get(name)), fill)
-            {
-                (Some(Fill::Default(old)), Fill::Default(new)) => {
-                    self.members[*old].default != self.members[new].default
-                }
-                (old, new) => old != Some(&new),
-            };
+        let value = |fill: Option<&Fill>| match *fill? {
+            Fill::Copy(source) => Some((Some(source), None)),
+            Fill::Default(at) => Some((None, Some(self.members[at].default.as_ref().filter(|it| !it.is_null())?))),
+        };
+        let is_new = |record: usize, name: &str, fill: Fill| {
+            value(earlier.get(record).and_then(|it| it.fills.get(name))) != value(Some(&fill))
+        };
         let has_changed =
             |record: usize| self.rules[record].fills.iter().any(|(name, fill)| is_new(record, name, *fill));
         let filled = self.rule.fills.iter().filter(|(name, fill)| is_new(root, name, **fill)).map(|(name, _)| name);

@@ -9,7 +9,7 @@ use crate::outline::{Member, OUTLINE_BYTES_MAX, Outline, Owner, Record};
 use crate::resolution::Resolution;
 
 const WRITERS_MAX: usize = 1000;
-const WARNINGS_MAX: usize = 20;
+pub(crate) const WARNINGS_MAX: usize = 20;
 
 /// A schema. Its records have positions in [`Writers::members`], because versions share most fields.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,6 +27,9 @@ pub struct Writers {
     pub(crate) by_id: BTreeMap<String, Writer>,
     pub(crate) members: Vec<Member>,
     bytes: usize,
+    /// Whether the rows must equal a table that Debezium reads.
+    #[serde(default)]
+    pub(crate) is_database: bool,
     /// The top-level fields that may show a part of a schema outside the topic's subject.
     pub(crate) foreign_fields: BTreeSet<String>,
     /// If a table has rows from before the column `_schema_id`: the newer fields that these rows may wrongly lack.

@@ -28,7 +28,6 @@ pub struct Field<'a> {
     /// For each row that changes, an object with the stored field from which this field gets its value.
     inputs: Vec<Option<String>>,
     payload: Payload,
-    text: String,
     tokens: Vec<Token>,
 }
 
@@ -57,16 +56,14 @@ impl<'a> Field<'a> {
                 Ok(())
             })?;
         }
-        Ok(Field { name, completions, inputs, payload: Payload::default(), text: String::new(), tokens })
+        Ok(Field { name, completions, inputs, payload: Payload::default(), tokens })
     }
 
     /// Returns an object with only the completed field, and removes the field from `_rest`. `None` if the stored value stays.
     pub fn take(&mut self, row: usize, rest: &mut Option<String>) -> Option<Document<'_>> {
         let completion = self.completions[row]?;
         let input = Document::parse(self.inputs[row].as_deref().unwrap_or("{}").as_bytes(), &mut self.tokens).ok()?;
-        let completed = completion.apply(&input, &mut self.payload).ok()?;
-        self.text = completed.excerpt(&[completed.member(0, self.name)?])?;
-        let field = Document::parse(self.text.as_bytes(), &mut self.tokens).ok()?;
+        let field = completion.field(&input, self.name, &mut self.payload)?;
         if let Some(text) = rest.as_deref() {
             let mut tokens = Vec::new();
             let all = Document::parse(text.as_bytes(), &mut tokens).ok()?;

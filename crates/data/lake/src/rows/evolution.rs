@@ -25,7 +25,7 @@ pub const STATE: &str = "yeoul.column-state";
 const UPSERT_PREFIX: &str = "upsert ";
 
 const NEW_DECLARATIONS: &str = "a change of yeoul.table.columns";
-const NEW_SCHEMA: &str = "another version of the schema";
+const NEW_SCHEMA: &str = "another version of the schema, which fills older rows";
 const FROZEN_FORMAT: &str = "the table has rows, so it ignores the change of yeoul.table.format to or from `raw`. To apply the change, \
     stop the lake and delete the folders topics/TOPIC and errors/TOPIC. That loses the rows that the topic no longer has";
 
@@ -228,16 +228,8 @@ impl Columns {
         let has_values = old.is_some() || self.in_rest.as_ref().is_none_or(|fields| fields.contains(&column.field));
         let (misfits, cause) = match kept {
             Some(kept) => (kept.misfits, kept.cause),
-            None if self.has_rows && is_outdated => {
-                self.retired.extend(old);
-                self.warnings.push(format!(
-                    "the column `{}` gets values in older rows, because of {NEW_SCHEMA}. Queries of this column fail until the \
-                     lake has rewritten the table's files",
-                    column.name
-                ));
-                (BTreeMap::new(), Some(NEW_SCHEMA.to_owned()))
-            }
-            None if self.has_rows && has_values => {
+            None if self.has_rows && (has_values || is_outdated) => {
+                let cause = if is_outdated { NEW_SCHEMA } else { cause };
                 self.retired.extend(old);
                 self.warnings.push(widening_warning(&column, cause));
                 (BTreeMap::new(), Some(cause.to_owned()))
@@ -314,7 +306,7 @@ impl Columns {
 }
 
 fn widening_warning(column: &Column, cause: &str) -> String {
-    let advice = if cause == NEW_DECLARATIONS {
+    let advice = if matches!(cause, NEW_DECLARATIONS | NEW_SCHEMA) {
         ""
     } else {
         ". Wait for that, or fix its type in yeoul.table.columns to prevent further changes"

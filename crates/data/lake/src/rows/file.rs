@@ -108,7 +108,8 @@ impl FileWriter {
             if rows == 0 {
                 continue;
             }
-            let mut widened = source.widen(columns, misfits)?;
+            let mut added_bytes = 0;
+            let mut widened = source.widen(columns, misfits, &mut added_bytes)?;
             // A new field in a list can need as many nulls as the longest column has values.
             let longest = group.columns().iter().map(|chunk| chunk.num_values() as usize).max().unwrap_or(0);
             let added = self.leaves.iter().filter(|leaf| !source.chunks.contains_key(&leaf.id)).count();
@@ -124,7 +125,7 @@ impl FileWriter {
             }
             let decode = |leaf: &Leaf| kept_column(&source, leaf, &self.leaves, &mut widened, kept);
             self.collected.append(RowGroup { columns: self.leaves.iter().map(decode).collect::<Result<_>>()?, rows });
-            self.collected_bytes += group.total_byte_size();
+            self.collected_bytes += group.total_byte_size() + added_bytes as i64;
             if self.collected.rows >= GROUP_ROWS
                 || self.collected_bytes >= GROUP_BYTES
                 || self.collected.cells() >= CELLS_MAX

@@ -17,6 +17,10 @@ use crate::iceberg::schema::{Primitive, id};
 
 /// Each new field in a list adds a null for each stored element, so a row group can grow by a large factor.
 const WIDENED_CELLS_MAX: usize = 16 * CELLS_MAX;
+/// The same for the JSON that other versions of a schema add. Each new name repeats a stored value.
+const ADDED_BYTES_MAX: usize = 1 << 30;
+const TOO_LARGE: &str = "the new names and defaults of a schema need too much memory in older rows. To convert the topic again, \
+    stop the lake and delete the folders topics/TOPIC and errors/TOPIC. That loses the rows that the topic no longer has";
 
 pub fn malformed() -> ParquetError {
     ParquetError::General("the values of a file contradict the table's schema".to_owned())
@@ -126,7 +130,8 @@ impl<'a> Source<'a> {
     }
 
     /// Returns the leaves of the hidden columns that the row group lacks, and the new `_rest`, by their field ids.
-    pub fn widen(&self, columns: &Columns, misfits: &mut Misfits) -> Result<HashMap<i32, Column>> {
+    /// `added` counts the bytes that the rows get from other versions of their schemas.
+    pub fn widen(&self, columns: &Columns, misfits: &mut Misfits, added: &mut usize) -> Result<HashMap<i32, Column>> {
         let (lacking, mut filled) = (Vec::from_iter(columns.hidden().filter(|it| !self.has(it))), HashMap::new());
         if lacking.is_empty() {
             return Ok(filled);
@@ -143,8 +148,12 @@ impl<'a> Source<'a> {
             };
             let cells_max = WIDENED_CELLS_MAX.saturating_sub(filled.values().map(Column::cells).sum());
             let mut completed = completing::Field::read(self, columns, &completions, name)?;
-            self.restore(old.unwrap_or(new), |row, value| {
-                let value = completed.take(row, &mut rest[row]).unwrap_or(value);
+            self.restore(old.unwrap_or(new), |row, stored| {
+                let value = completed.take(row, &mut rest[row]).unwrap_or(stored);
+                *added += value.source(0).len().saturating_sub(stored.source(0).len());
+                if *added > ADDED_BYTES_MAX {
+                    return Err(ParquetError::General(TOO_LARGE.to_owned()));
+                }
                 target.add(value, &mut rest[row], records[row]).ok_or_else(malformed)?;
                 target.check_size(cells_max)
             })?;

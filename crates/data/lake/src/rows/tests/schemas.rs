@@ -77,6 +77,39 @@ fn the_newest_default_fills_only_the_rows_whose_schema_lacks_the_field() {
 }
 
 #[test]
+fn a_table_of_debezium_keeps_the_first_default_and_copies_no_dropped_column() {
+    let table_of = |values: &[(Version, &str)]| {
+        let mut table = Files::new(&[]);
+        table.columns.profile.stores_after = true;
+        values.iter().fold(table, |table, (version, json)| table.add_rows(vec![version.row(json)]).rewrite())
+    };
+    let event = |id, fields: &[(&str, &str)]| avro(id, &[("op", "'string'"), ("after", &record("Value", fields))]);
+    let (key, insert) = (("a", "'int'"), "{'op':'c','after':{'a':1}}");
+    let added = event(2, &[key, ("b", "'int','default':2"), ("c", "['null','int'],'default':null")]);
+    let changed = event(3, &[key, ("b", "'int','default':3"), ("c", "['int','null'],'default':3")]);
+    let table = table_of(&[(event(1, &[key]), insert), (added, insert), (changed, insert)]);
+    assert_eq!(table.rows(), ["a=1 b=2", "a=1 b=2", "a=1 b=3 c=3"]);
+    let with = |id, name: &str| proto(id, &format!("message Value {{ int32 {name} = 1; }}"));
+    let table = table_of(&[(with(1, "age"), "{'age':1}"), (with(2, "debt"), "{'debt':2}")]);
+    assert_eq!(table.rows(), ["age=1", "debt=2"]);
+    assert!(warnings(&table).contains("`Value.debt`"));
+}
+
+#[test]
+fn a_reused_name_and_each_omitted_value_give_a_warning() {
+    let old = avro(1, &[("a", "'int'"), ("b", "'int'"), ("x", "'int'")]);
+    let [was_a, was_b, was_x] = ["a", "b", "x"].map(|name| format!("'int','default':0,'aliases':['{name}']"));
+    let large = format!("'string','default':'{}'", "x".repeat(5000));
+    for (new, warning) in [
+        (avro(2, &[("c", &was_a), ("a", "'int','default':0")]), "`R.a` has another number or meaning"),
+        (avro(2, &[("a", &was_b), ("b", &was_a), ("y", &was_x)]), "`R.y` has another name"),
+        (avro(2, &[("c", &large)]), "`R.c` has a default"),
+    ] {
+        assert!(warnings(&table_of(&[(&old, "{'a':1,'b':2,'x':3}"), (&new, "{}")])).contains(warning), "{warning}");
+    }
+}
+
+#[test]
 fn a_new_version_hides_only_the_columns_whose_stored_rows_change() {
     let new = avro(2, &[("b", "'int','aliases':['a']"), ("c", "['null','int'],'default':null")]);
     let table =
