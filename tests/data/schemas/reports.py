@@ -101,6 +101,18 @@ class Reports(Upserts):
         same(rows, [(0, None, None), (None, 0, "deep"), (3, None, None)])
         same(len(self.lake.pyiceberg("arms").scan().to_arrow()), 3)
 
+    def recursive_json(self):
+        self.create("tree", TABLE)
+        schema = {"type": "object", "properties": {"n": {"type": "integer"}, "parent_category": {"$ref": "#"}}}
+        for version in ("first", "second"):
+            number = self.registry.register("tree-value", {**schema, "description": version}, "JSON")
+            send(self.producer, "tree", framed(number, b'{"n":1,"parent_category":{"n":2}}'))
+        self.expect("tree", "_offset,n", [(0, 1), (1, 1)])
+        properties = self.lake.pyiceberg("tree").properties
+        same(properties.get("yeoul.schema-warnings", ""), "")
+        writers = json.loads(properties["yeoul.profile"])["writers"]["by_id"].values()
+        same([len(it["records"] or []) for it in writers], [1, 1])
+
     def changes(self):
         self.create("changes", DEBEZIUM)
         row = record("Row", id="int", nothing="null", state=["string", "null"])
@@ -126,5 +138,6 @@ def run(suite):
         suite.step("karapace#876: concurrent schemas get distinct ids", reports.distinct_ids)
         suite.step("schema-registry#2359, confluent-kafka-dotnet#2505: doubtful indexes select no neighbor", reports.indexes)
         suite.step("schema-registry#1411: a value that is only bytes has no length", reports.bare_bytes)
+        suite.step("schema-registry#3779: a recursive JSON Schema reaches no limit", reports.recursive_json)
         suite.nightly_step("iceberg#14697, #16212: empty and recursive messages become rows", reports.empty_and_recursive)
         suite.nightly_step("iceberg#17652, iceberg-kafka-connect#260, #318: null stays null, and a key has one row", reports.changes)

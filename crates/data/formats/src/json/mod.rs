@@ -157,7 +157,10 @@ impl Language for JsonSchema {
         let json = self.with_connect_forms(json)?;
         let validator = self.validator.get_or_init(|| validate::build(&self.source));
         validate::validate(validator.as_ref().map_err(String::clone)?, &json)?;
-        Ok(json.trim().into())
+        // Confluent's serializers write no spaces, and equal keys need equal bytes.
+        let mut text = String::new();
+        compact(&Document::parse_value(json.as_bytes(), &mut Vec::new())?, 0, false, &mut text);
+        Ok(text.into_bytes())
     }
 }
 

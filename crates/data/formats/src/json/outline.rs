@@ -1,35 +1,41 @@
 //! The title and the defaults of a schema. Only some consumers apply a default, so it causes a warning and changes no value.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
 
 use columns::json::{Document, Kind};
 use columns::outline::{Constant, Member, Outline, Record};
 
-use super::{JsonSchema, Node, ROOT};
+use super::{Id, JsonSchema, Node, ROOT};
 
-/// References can give a schema endless paths. The outline has the shortest ones.
+/// References can give a schema very many paths. The outline has the shortest ones.
 const PROPERTIES_MAX: usize = 1000;
 const TITLE_CHARS_MAX: usize = 255;
 
 pub fn describe(schema: &JsonSchema, outline: &mut Outline) {
     outline.label.name = title(&schema.source.text).unwrap_or_default();
-    let mut open = VecDeque::from([(outline.label.name.clone(), schema.alternatives([ROOT]))]);
+    let mut open =
+        VecDeque::from([(outline.label.name.clone(), schema.alternatives([ROOT]), Rc::new(BTreeSet::<Id>::new()))]);
     let mut properties_left = PROPERTIES_MAX;
-    while let Some((path, mut ids)) = open.pop_front() {
+    while let Some((path, mut ids, outer)) = open.pop_front() {
         ids.extend(schema.items(&ids));
+        ids.retain(|id| matches!(schema.node(*id), Node::Typed(it) if it.name == "object"));
+        // A recursive object appears once in a path, or its paths would fill a table's space for schemas.
+        if ids.iter().all(|id| outer.contains(id)) {
+            continue;
+        }
+        let outer = Rc::new(BTreeSet::from_iter(outer.iter().chain(&ids).copied()));
         let objects = Vec::from_iter(schema.typed(&ids, "object"));
         let names = BTreeSet::from_iter(objects.iter().flat_map(|object| object.properties.keys()));
         let mut members = Vec::new();
         for name in names.into_iter().take(properties_left) {
             let default = objects.iter().any(|it| it.filled.contains(name)).then(Constant::default);
             members.push(Member { name: name.clone(), default, ..Member::default() });
-            open.push_back((format!("{path:.1000}.{name}"), schema.member(&ids, name)));
+            open.push_back((format!("{path:.1000}.{name}"), schema.member(&ids, name), Rc::clone(&outer)));
         }
         properties_left -= members.len();
-        if !objects.is_empty() {
-            let identities = vec![format!("#{path}")];
-            outline.records.push(Record { name: path, identities, is_labeled: false, only_warns: true, members });
-        }
+        let identities = vec![format!("#{path}")];
+        outline.records.push(Record { name: path, identities, is_labeled: false, only_warns: true, members });
     }
 }
 

@@ -94,6 +94,12 @@ fn columns_have_the_types_and_the_order_of_the_schema() {
 }
 
 #[test]
+fn the_spaces_between_tokens_do_not_change_the_bytes_of_a_key() {
+    let encoded = schema("{}").encode(r#" { "z": "a b", "id": [7, 1.10] } "#).unwrap();
+    assert_eq!(encoded, br#"{"z":"a b","id":[7,1.10]}"#);
+}
+
+#[test]
 fn a_wrong_value_is_rejected_with_its_field() {
     let order = schema(ORDER);
     assert!(order.encode(r#"{"id": 1.0, "price": 19.99, "at": null, "parent": {"id": 2}}"#).is_ok());
