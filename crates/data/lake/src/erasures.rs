@@ -227,7 +227,7 @@ impl Finisher {
         let Err(error) = self.advance(&topic, open, earlier.clone()).await else { return };
         let text = error.to_string();
         if earlier.as_ref() != Some(&text) {
-            warn!("topic {}: an erasure stays pending: {text}", topic.name);
+            warn!("topic {}: the lake cannot confirm an erasure: {text}", topic.name);
         }
         // These errors do not show that the topic has a table.
         let has_table = !matches!(

@@ -68,7 +68,7 @@ pub(super) fn check_erasure(image: &Image, requester: Requester<'_>, new_entries
     let message = format!(
         "{} has room for only {erasures} more erasures with {entries} records. A cluster keeps {ERASURES_MAX} erasures with \
          {ENTRIES_MAX} records, and a user without Alter on the cluster gets a share of them. An erasure expires 30 days after its \
-         completion. An administrator can drop those of one topic earlier, with `{DROP_COMMAND}`.",
+         completion. An administrator can drop those of one topic earlier, with their own login in `{DROP_COMMAND}`.",
         cut(requester.principal)
     );
     Err(Refusal::new(ErrorCode::PolicyViolation, message))
@@ -107,7 +107,7 @@ pub(super) fn check_table(image: &Image, requester: Requester<'_>, topic: &str, 
         return Ok(());
     }
     let message = format!(
-        "{} has no room for another registered table. An administrator can forget the tables of a topic with \
+        "{} has no room for another registered table. An administrator can forget the tables of a topic, with their own login in \
          `{DROP_COMMAND} --forget-tables`.",
         cut(requester.principal)
     );

@@ -38,6 +38,9 @@ fn lines(request: &ConfirmErasureRequest, response: &ConfirmErasureResponse, fla
     let list = format!("yeoul erase{flags} --list --topic {topic} --output json");
     let (dropped, forgotten) = if request.previews_drop { ("to drop", "to forget") } else { ("dropped", "forgotten") };
     let mut lines = vec![format!("Erasures of `{topic}` {dropped}: {dropped_count}.")];
+    if *dropped_count == 0 && *kept_count == 0 && tables.is_empty() {
+        lines.push(format!("Check the topic's name with `yeoul erase{flags} --list`."));
+    }
     if *unconfirmed_count > 0 {
         lines.push(format!("The table has not confirmed {unconfirmed_count} of them, so it can keep their rows."));
     }

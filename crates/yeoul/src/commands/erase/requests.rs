@@ -126,7 +126,7 @@ impl Client {
             let (id, topic) = (request.erasure_id, request.topic_name.clone());
             self.erase(request).await.map_err(|failure| {
                 let (reason, count) = (failure.into_reason(), requests.len());
-                Failure::Failed(format!("{reason}\nThe controller has confirmed {index} of {count} requests. Repeat the command for the rest."))
+                Failure::Failed(format!("{reason}\nThe controller has confirmed {index} of {count} requests. Remove the cause, and repeat the command for the rest."))
             })?;
             let records = ErasureEntry::record_count(&request.entries);
             erasures.push(Erasure {

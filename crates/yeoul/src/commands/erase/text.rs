@@ -74,7 +74,7 @@ pub fn preview(records: usize, rows: &[Row], notices: &[String]) -> String {
         ["TOPIC", "PARTITION", "OFFSET", "TIMESTAMP", "KIND"].into_iter().chain(contents.into_iter().flatten());
     let table = aligned(titles, rows.iter().map(cells));
     let summary = match records {
-        0 => "Selected 0 records: no record in the log matches.".to_owned(),
+        0 => "Selected 0 records: no record in the log matches. If you expected one, check for a typo.".to_owned(),
         1..=ROWS_MAX => format!("{table}\nSelected {}.", counted(records, "record")),
         _ => format!("{table}\nSelected {records} records. These are the first {ROWS_MAX}."),
     };
@@ -153,7 +153,7 @@ pub fn notices(selection: &Selection, readers: &Readers, is_by_key: bool) -> Vec
         names(readers.behind_tombstones(selection)).map(|groups| {
             format!("{WARNING}these groups have not read a selected tombstone, and will never see that its key was deleted: {groups}.")
         }),
-        names(readers.past(topic, &selection.records)).map(|groups| format!("These groups have passed a record, and can have copies: {groups}.")),
+        names(readers.past(topic, &selection.records)).map(|groups| format!("These groups have passed a record of `{topic}`, and can have copies: {groups}.")),
         names(selection.remaining_copies(readers)).map(|topics| {
             format!("{WARNING}skipped records or dead letters of `{topic}` can remain in {topics}. Erase there too, or use --key with --all-topics.")
         }),
@@ -175,7 +175,9 @@ fn names(all: impl IntoIterator<Item = String>) -> Option<String> {
 pub fn erasure(Erasure { id, topic, state, records, is_earlier, .. }: &Erasure, flags: &str) -> String {
     let records = if *records == 0 { "a key in the removed offsets".to_owned() } else { counted(*records, "record") };
     let line = match is_earlier {
-        true => format!("The earlier erasure {id} already covers {records} of `{topic}`, and is {state}."),
+        true => format!(
+            "The earlier erasure {id} is {state}, for {records} of `{topic}`. It can concern other records than yours."
+        ),
         false => format!("Erasure {id} is accepted, for {records} of `{topic}`."),
     };
     format!("{line} Its receipt:\n  yeoul erase{flags} --status {id}")
