@@ -6,13 +6,15 @@
 use std::collections::BTreeSet;
 
 use config::BrokerConfig;
-use metadata::{ConfigResource, ERASURE_VERSION, Image, ResourceType, Topic};
+use metadata::{ConfigResource, ERASURE_VERSION, Image, ResourceType};
 use protocol::ErrorCode;
 use protocol::messages::{
     ConfigRecord, ConfirmErasureRequest, ConfirmErasureResponse, EraseRecordsRequest, MetadataRecord,
+    RestoreTierRequest,
 };
 
 use crate::Decision;
+use crate::topic_name::validate_topic_name;
 use crate::update_features::obstacle_to_raising;
 
 /// Beyond this, a topic counts as a copy of all topics with the common prefix of its sources, which it stores as `PREFIX*`.
@@ -27,7 +29,7 @@ pub fn register_copy(
     config: &BrokerConfig,
     request: &ConfirmErasureRequest,
 ) -> Decision<ConfirmErasureResponse> {
-    let find = |name: &str| image.topics.by_name(name).map(|topic| resource(topic));
+    let find = |name: &str| image.topics.by_name(name).map(|topic| ConfigResource::copy(topic.id));
     let Some((source, target)) = find(&request.copy_source).zip(find(&request.copy_target)) else {
         let error_code = ErrorCode::UnknownTopicOrPartition.code();
         return Decision::unchanged(ConfirmErasureResponse { error_code, ..Default::default() });
@@ -51,6 +53,19 @@ pub fn register_copy(
         records.extend(sources(image, deleted).into_iter().map(|name| record(deleted, name, false)));
     }
     Decision { records, reply: ConfirmErasureResponse::default() }
+}
+
+/// Returns the records that give a restored topic its sources. Without room, or with an impossible name, it is a copy of all topics.
+pub(crate) fn import(request: &RestoreTierRequest) -> Vec<MetadataRecord> {
+    let settings = request.settings.iter().filter(|it| it.name == ConfigResource::RESTORED_COPY_SOURCE);
+    let names = BTreeSet::from_iter(settings.map(|it| it.value.as_str()));
+    let is_valid = |name: &&str| validate_topic_name(name.strip_suffix('*').unwrap_or(name)).is_ok();
+    let target = ConfigResource::copy(request.topic_id);
+    // The prefixes come on top of the names.
+    if names.len() > 2 * SOURCES_MAX || !names.iter().all(is_valid) {
+        return vec![record(&target, "*", true)];
+    }
+    names.into_iter().map(|name| record(&target, name, true)).collect()
 }
 
 /// Returns the other topics that can have copies from a topic with this name.
@@ -77,10 +92,6 @@ fn covers(stored: &str, topic: &str) -> bool {
 /// The names of topics are ASCII.
 fn common_prefix<'a>(one: &'a str, other: &'a str) -> &'a str {
     &one[..one.bytes().zip(other.bytes()).take_while(|(left, right)| left == right).count()]
-}
-
-fn resource(topic: &Topic) -> ConfigResource {
-    ConfigResource { resource_type: ResourceType::COPY, name: topic.id.to_string() }
 }
 
 fn topic_name(image: &Image, copy: &ConfigResource) -> Option<String> {

@@ -1,7 +1,7 @@
 //! RestoreTier: creates the topics of a lost cluster, after `yeoul storage restore` has copied their objects.
 
 use config::{BrokerConfig, Overrides, describe_topic, validate_topic_configs};
-use metadata::{Image, Partition, ProducerIds};
+use metadata::{ConfigResource, Image, Partition, ProducerIds};
 use protocol::messages::commit_tier_request::NewestBackup;
 use protocol::messages::{
     MetadataRecord, ProducerIdsRecord, RestoreTierRequest, RestoreTierResponse, RestoredPartition, TierIdRecord,
@@ -13,7 +13,7 @@ use crate::create_topics::{PARTITIONS_MAX, config_records};
 use crate::partition_change::{initial_min_insync_replicas, set_initial_elrs};
 use crate::placement::{new_partition, place_replicas};
 use crate::topic_name::{check_collision, check_topic_case, validate_topic_name};
-use crate::{Context, Decision, Refusal, coordinator_topics, erasures, tiers};
+use crate::{Context, Decision, Refusal, coordinator_topics, copies, erasures, tiers};
 
 /// More producer ids than the lost cluster can have given out after its last backup.
 pub const RESTORED_PRODUCER_ID_STEP: i64 = 1 << 32;
@@ -148,7 +148,8 @@ fn create(
     if !(1..=PARTITIONS_MAX).contains(&request.partitions.len()) || !request.partitions.iter().all(is_valid) {
         return invalid("The number of partitions, an offset or a leader epoch is out of range.");
     }
-    let settings: Overrides = request.settings.iter().map(|it| (it.name.clone(), it.value.clone())).collect();
+    let settings = request.settings.iter().filter(|it| it.name != ConfigResource::RESTORED_COPY_SOURCE);
+    let settings: Overrides = settings.map(|it| (it.name.clone(), it.value.clone())).collect();
     validate_topic_configs(context.config, &settings).map_err(|why| Refusal::new(ErrorCode::InvalidConfig, why))?;
     let is_tiered = tiers::switch(context, name, &settings)? == Some(true);
     let placed = place_replicas(context, request.partitions.len(), reply.replication_factor)?;
@@ -159,6 +160,7 @@ fn create(
     set_initial_elrs(image, &mut partitions, initial_min_insync_replicas(context, &settings));
     let mut records: Vec<MetadataRecord> = vec![TopicRecord { name: name.clone(), topic_id }.into()];
     records.extend(config_records(image, name, settings));
+    records.extend(copies::import(request));
     records.extend((0..).zip(&partitions).map(|(number, it)| it.to_record(topic_id, number).into()));
     records.extend(is_tiered.then(|| TierTopicRecord { topic_id, generation: reply.generation, is_tiered }.into()));
     let pointers = (0..).zip(&request.partitions).filter(|_| is_tiered);

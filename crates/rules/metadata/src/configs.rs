@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 
 use config::keys::{Key, OfBroker, OfGroup, OfTopic, ValueType};
+use protocol::Uuid;
 use protocol::messages::{ConfigRecord, MetadataRecord};
 use rpds::RedBlackTreeMapSync;
 
@@ -42,6 +43,9 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
+    /// RestoreTier has a setting with this name for each source in the topic's [`ResourceType::COPY`].
+    pub const RESTORED_COPY_SOURCE: &str = "yeoul.copy.source";
+
     /// Returns the resource for a topic.
     pub fn topic(name: impl Into<String>) -> ConfigResource {
         ConfigResource { resource_type: ResourceType::TOPIC, name: name.into() }
@@ -50,6 +54,11 @@ impl ConfigResource {
     /// Returns the resource for the lake's table of a topic.
     pub fn table(topic: impl Into<String>) -> ConfigResource {
         ConfigResource { resource_type: ResourceType::TABLE, name: topic.into() }
+    }
+
+    /// Returns the resource for the sources of a topic with copies.
+    pub fn copy(topic_id: Uuid) -> ConfigResource {
+        ConfigResource { resource_type: ResourceType::COPY, name: topic_id.to_string() }
     }
 
     /// Returns the resource for a broker.

@@ -312,6 +312,21 @@ fn a_restore_creates_a_topic_once_in_its_own_folder_with_new_producer_ids() {
 }
 
 #[test]
+fn a_restored_topic_stays_a_copy_of_its_sources() {
+    for (sources, expected) in [(["sales", "shop.*"], [1, 1, 0]), (["sales", "*"], [1, 1, 1])] {
+        let (mut cluster, mut request) = prepared();
+        let name = metadata::ConfigResource::RESTORED_COPY_SOURCE;
+        request.settings.extend(sources.map(|it| RestoredSetting {
+            name: name.into(),
+            value: it.into(),
+            is_inherited: false,
+        }));
+        assert_eq!(cluster.run(|context| restore_tier(context, &request)).error_code, 0);
+        assert_eq!(["sales", "shop.1", "payroll"].map(|it| copy_topics(cluster.image(), it).len()), expected);
+    }
+}
+
+#[test]
 fn a_restore_replaces_no_topic_and_takes_no_impossible_pointer() {
     let check = |error: ErrorCode, spoil: fn(&mut RestoreTierRequest)| {
         let (mut cluster, mut request) = prepared();

@@ -173,6 +173,10 @@ impl Source {
         let throttles = [LEADER_REPLICATION_THROTTLED_REPLICAS.name, FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name];
         let resource = ConfigResource::topic(&*topic.name);
         let own = self.image.configs.of(&resource).filter(|(name, _)| !throttles.contains(name));
+        let copy = ConfigResource::copy(topic.id);
+        // An untiered topic comes back without its copies.
+        let sources = self.image.configs.of(&copy).filter(|_| self.image.tiers.generation(topic.id).is_some());
+        let own = own.chain(sources.map(|(source, _)| (ConfigResource::RESTORED_COPY_SOURCE, source)));
         let own =
             own.map(|(name, value)| RestoredSetting { name: name.into(), value: value.into(), is_inherited: false });
         let inherited =
