@@ -37,6 +37,10 @@ trait Language: Any + Send + Sync {
         self.decode(bytes, out)
     }
 
+    fn check_single_type(&self, _json: &str) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Identifies the type of a value, if the schema has several.
     fn variant(&self, _bytes: &[u8]) -> u64 {
         0
@@ -126,6 +130,11 @@ impl Schema {
     /// The reverse of [`Schema::to_json`]. It fails if the JSON does not fit, and names the field.
     pub fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
         self.language.encode(json)
+    }
+
+    /// Fails if [`Schema::encode`] would have to choose between several Protobuf messages. The error says how to name one.
+    pub fn check_single_type(&self, json: &str) -> Result<(), String> {
+        self.language.check_single_type(json)
     }
 
     /// Like [`Schema::encode`], but a string needs no quotation marks.

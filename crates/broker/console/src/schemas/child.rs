@@ -224,7 +224,10 @@ impl Worker {
                 with_schema(&reader, |reader| Ok(reader.incompatibilities(&Schema::parse(&writer)?, new)))
             }
             Question::Serialize(source) => with_schema(&source, |schema| schema.serialized()),
-            Question::Encode(source, text) => with_schema(&source, |schema| schema.encode_text(&text)),
+            Question::Encode(source, text) => with_schema(&source, |schema| {
+                schema.check_single_type(&text)?;
+                schema.encode_text(&text)
+            }),
             Question::Load(origin, source) => with_schema(&source, |schema| {
                 self.schemas.insert(origin.id, schema.with_origin(origin));
                 Ok(())

@@ -2,7 +2,7 @@
 
 use chrono::{Datelike, NaiveDate, NaiveTime, TimeDelta, Timelike};
 use columns::json::{Document, Kind as Json};
-use columns::{DAY_NS, Number};
+use columns::{DAY_NS, Number, SCHEMA_NAME};
 use data_encoding::BASE64;
 use prost_reflect::prost::Message;
 use prost_reflect::prost::encoding::encode_varint;
@@ -14,17 +14,44 @@ use super::{Known, declared_scale, entry_fields};
 
 /// Returns the indexes and the bytes of a top-level message.
 pub fn first_fitting(file: &FileDescriptor, json: &Document) -> Result<Vec<u8>, String> {
-    if json.token(0).kind != Json::Object {
-        return Err("a Protobuf message must be a JSON object".to_owned());
-    }
-    // Only the names choose the message, so that a wrong value cannot select another one.
-    let unknown =
-        |kind: &MessageDescriptor| json.members(0).filter(|at| named(kind, &json.text(at - 1)).is_none()).count();
-    let (kind, index) =
-        file.messages().zip(0..).min_by_key(|(kind, _)| unknown(kind)).ok_or("the schema has no message")?;
+    let (kind, index) = closest(file, json)?.into_iter().next().ok_or("the schema has no message")?;
     let mut bytes = Vec::from_iter((index > 0).then_some(2));
     encode_varint(2 * index, &mut bytes);
     Ok([bytes, message(&kind, json, 0)?.encode_to_vec()].concat())
+}
+
+/// Fails if several top-level messages have all names of the object.
+pub fn check_single_type(file: &FileDescriptor, json: &Document) -> Result<(), String> {
+    let kinds = closest(file, json)?;
+    let fitting = kinds.iter().filter(|(kind, _)| unknown_names(kind, json) == 0);
+    let choices = Vec::from_iter(fitting.map(|(kind, _)| format!(r#"`"{SCHEMA_NAME}": "{}"`"#, kind.full_name())));
+    if choices.len() > 1 {
+        return Err(format!("several messages have these fields. Add {}", choices.join(" or ")));
+    }
+    Ok(())
+}
+
+/// Returns the top-level messages that the object can mean, with their indexes. A wrong value must not select another one, so only names count.
+fn closest(file: &FileDescriptor, json: &Document) -> Result<Vec<(MessageDescriptor, u64)>, String> {
+    if json.token(0).kind != Json::Object {
+        return Err("a Protobuf message must be a JSON object".to_owned());
+    }
+    let mut kinds = file.messages().zip(0_u64..);
+    if let Some(name) = type_member(file, json).map(|at| json.text(at)) {
+        let chosen = kinds.find(|(kind, _)| name == kind.full_name());
+        return chosen.map(|it| vec![it]).ok_or_else(|| format!("no top-level message has the full name `{name}`"));
+    }
+    let fewest = file.messages().map(|kind| unknown_names(&kind, json)).min();
+    Ok(kinds.filter(|(kind, _)| Some(unknown_names(kind, json)) == fewest).collect())
+}
+
+/// Returns the index of the value that names the message, unless that member is a field.
+fn type_member(file: &FileDescriptor, json: &Document) -> Option<usize> {
+    json.member(0, SCHEMA_NAME).filter(|_| file.messages().all(|kind| named(&kind, SCHEMA_NAME).is_none()))
+}
+
+fn unknown_names(kind: &MessageDescriptor, json: &Document) -> usize {
+    json.members(0).filter(|at| named(kind, &json.text(at - 1)).is_none()).count()
 }
 
 fn named(kind: &MessageDescriptor, name: &str) -> Option<FieldDescriptor> {
@@ -36,6 +63,9 @@ fn message(kind: &MessageDescriptor, json: &Document, object: usize) -> Result<D
     let mut message = DynamicMessage::new(kind.clone());
     for at in json.members(object) {
         let name = json.text(at - 1);
+        if name == SCHEMA_NAME && type_member(&kind.parent_file(), json) == Some(at) {
+            continue;
+        }
         let field =
             named(kind, &name).ok_or_else(|| format!("the message {} has no field `{name}`", kind.full_name()))?;
         if json.token(at).kind == Json::Null {

@@ -137,9 +137,13 @@ impl Language for Protobuf {
         Ok(decode::example(self.split(bytes)?.0, &mut Vec::new(), out)?)
     }
 
-    /// Uses the first top-level message that has all names of the object.
+    /// Uses the top-level message of the member `_schema_name`, or else the first that has all names of the object.
     fn encode(&self, json: &str) -> Result<Vec<u8>, String> {
         encode::first_fitting(&self.file, &Document::parse_value(json.as_bytes(), &mut Vec::new())?)
+    }
+
+    fn check_single_type(&self, json: &str) -> Result<(), String> {
+        encode::check_single_type(&self.file, &Document::parse_value(json.as_bytes(), &mut Vec::new())?)
     }
 
     fn variant(&self, bytes: &[u8]) -> u64 {

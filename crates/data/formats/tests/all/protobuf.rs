@@ -190,6 +190,18 @@ fn the_indexes_choose_the_message_also_after_printing() {
 }
 
 #[test]
+fn an_object_that_fits_several_messages_must_name_one() {
+    let events =
+        proto3("package shop; message Paid { int32 id = 1; int32 sum = 2; } message Canceled { int32 id = 1; }");
+    assert!(events.check_single_type(r#"{"id":7}"#).unwrap_err().contains(r#""_schema_name": "shop.Canceled""#));
+    let named = r#"{"_schema_name":"shop.Canceled","id":7}"#;
+    assert_eq!([named, r#"{"sum":1}"#].map(|it| events.check_single_type(it)), [Ok(()), Ok(())]);
+    assert_eq!(events.encode(named).unwrap(), b"\x02\x02\x08\x07");
+    assert!(events.encode(r#"{"_schema_name":"shop.Canceled","sum":1}"#).unwrap_err().contains("`sum`"));
+    assert!(events.encode(r#"{"_schema_name":"Other"}"#).unwrap_err().contains("`Other`"));
+}
+
+#[test]
 fn an_index_beside_a_map_never_selects_a_neighbor() {
     let messages = ["A { int32 a = 1; }", "B { string b = 1; }", "C { string c = 1; }", "D { string c = 1; }"];
     for place in 0..=messages.len() {
