@@ -1,5 +1,6 @@
 """The lake decodes keys and values that have schemas."""
 
+import contextlib
 import json
 import math
 import struct
@@ -10,6 +11,7 @@ from tests.data.lake.erasure import NO_GRACE, erase, wait_for_table, yeoul
 from tests.data.lake.lakes import PATIENCE_SECONDS, Lake, create_topic, producer_for, send
 from tests.data.schemas.registries import avro, framed, record, registry_broker
 from tests.harness.checks import check, same, wait_until
+from tests.harness.erasures import contains
 
 MONEY = {"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 2}
 FIELDS = {"id": "long", "price": MONEY, "at": {"type": "long", "logicalType": "timestamp-micros"}, "ratio": "double", "blob": "bytes",
@@ -123,6 +125,14 @@ class Tables:
         self.delete_records("members", 2)
         wait_for_table(self.broker, self.lake, erase(self.broker, "members", "--key", '{"at": "eu", "n": 7}'))
         same(self.select("_offset", "members"), [(3,)])
+        # No readable record had the first schema, but the segment still had its records.
+        (folder,) = self.broker.home.rglob("members-0")
+        old = self.encode("members-key", SMALL, {"n": 7})
+
+        def is_gone():
+            with contextlib.suppress(FileNotFoundError):
+                return not any(contains(path.read_bytes(), bytes([2 * len(old)]) + old) for path in folder.glob("*.log"))
+        wait_until(is_gone, PATIENCE_SECONDS, "the segments lack the key with the first schema")
 
     def other_lake(self, folder, registry):
         return Lake(self.broker, "--topics", "paused", "--schema-registry", registry, location=str(self.broker.home / folder))

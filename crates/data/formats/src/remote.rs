@@ -227,6 +227,18 @@ impl Client {
         Ok(subjects.into_iter().flatten().filter(|subject| names_record_of(subject, topic)).collect())
     }
 
+    /// Returns the ids of the versions that the caller can see, also of deleted versions.
+    pub async fn ids(&self, subject: &str) -> Result<Vec<i32>, Error> {
+        let path = subject_path(subject);
+        let versions: Option<Vec<i32>> = self.optional(&format!("{path}/versions?deleted=true")).await?;
+        let mut ids = Vec::new();
+        for version in versions.unwrap_or_default() {
+            let Numbered { id } = self.request(&format!("{path}/versions/{version}?deleted=true"), None).await?;
+            ids.push(id);
+        }
+        Ok(ids)
+    }
+
     /// Returns the id of a subject's latest version.
     pub async fn latest(&self, subject: &str) -> Result<i32, Error> {
         match self.request(&format!("{}/versions/latest", subject_path(subject)), None).await {

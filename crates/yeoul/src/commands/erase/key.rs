@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use client::erasure::Selection;
+use client::erasure::{Kind, Selection};
 use columns::key::{Members, Selector, members, object, wildcard};
 use formats::Schema;
 use formats::decoder::{Decoded, Decoder, Frame, Part};
@@ -40,10 +41,12 @@ pub struct Key {
     is_integer: bool,
     /// Those of `--key`, if it is an object.
     members: Option<Members>,
-    /// The bytes of the matching keys in the log.
+    /// The bytes of the matching keys in the log, and under the registered schemas.
     found: BTreeSet<Bytes>,
     /// For the topic, and for each topic from which it has copies. Empty for `--key-hex`, which selects only its own bytes.
     decoders: Vec<Decoder>,
+    /// The subject of each decoder.
+    subjects: Vec<String>,
     reader: columns::Reader,
     decoded_ids: BTreeSet<SchemaId>,
     checked_ids: BTreeSet<SchemaId>,
@@ -57,6 +60,8 @@ struct Doubts {
     /// The keys that seem to belong to another registry.
     unknown: u64,
     has_invalid: bool,
+    /// Why some registered schemas are unknown.
+    registry_error: Option<Error>,
     /// The partition and the offset of the first key with more or fewer members.
     similar: Option<(i32, i64)>,
 }
@@ -74,6 +79,7 @@ impl Key {
             is_integer: args.key.as_ref().is_some_and(|it| it.parse::<i64>().is_ok()),
             found: BTreeSet::new(),
             decoders: args.key.iter().map(|_| Decoder::new(registry.clone(), topic, Part::Key)).collect(),
+            subjects: args.key.iter().map(|_| Part::Key.subject(topic)).collect(),
             reader: Default::default(),
             decoded_ids: BTreeSet::new(),
             checked_ids: BTreeSet::new(),
@@ -87,6 +93,7 @@ impl Key {
         self.selector.normal_forms.extend(source.selector.normal_forms.iter().cloned());
         if !self.decoders.is_empty() {
             self.decoders.push(Decoder::new(self.registry.clone(), &source.topic, Part::Key));
+            self.subjects.push(Part::Key.subject(&source.topic));
         }
     }
 
@@ -96,6 +103,37 @@ impl Key {
         let of_table = self.selector.normal_forms.iter().filter(|_| selection.has_table).map(|it| wildcard(it));
         let known = self.selector.literals.iter().cloned().chain(of_table);
         known.map(Bytes::from).chain(self.found.iter().cloned()).collect()
+    }
+
+    /// Adds the encodings under all registered schemas, because removed records can have an id that no readable record has.
+    pub async fn end_scan(&mut self, selection: &Selection) {
+        if selection.records.iter().any(|it| it.kind == Kind::Unseen) {
+            self.doubts.registry_error = self.add_registered().await.err();
+        }
+    }
+
+    async fn add_registered(&mut self) -> Result<(), Error> {
+        // A topic without schemas must not wait for the registry.
+        let registry = self.registry.clone().retrying(Duration::ZERO);
+        for subject in self.subjects.clone() {
+            for id in registry.ids(&subject).await?.into_iter().map(SchemaId::Number) {
+                let schema = Schema::parse(&registry.schema(id, &subject).await?.source).map_err(Error::Invalid)?;
+                self.add_encoded(id, &schema);
+            }
+        }
+        Ok(())
+    }
+
+    /// An encoder can round or convert a value. So the bytes count only if a scan would select them.
+    fn add_encoded(&mut self, id: SchemaId, schema: &Schema) {
+        let mut forms = self.selector.normal_forms.clone();
+        forms.extend(self.members.iter().flat_map(|it| versions(schema, it)).map(|it| object(&it).into_bytes()));
+        for payload in forms.iter().filter_map(|form| schema.encode_text(str::from_utf8(form).ok()?).ok()) {
+            let Ok(text) = self.reader.typed_key(schema, &payload) else { continue };
+            if forms.contains(&*self.reader.normal_key(text.as_bytes())) {
+                self.found.insert(Bytes::from([id.prefix(), payload].concat()));
+            }
+        }
     }
 
     /// A scan that changes these numbers has selected with the wrong encodings.
@@ -113,7 +151,10 @@ impl Key {
         });
         let is_undecoded = self.doubts.has_invalid || self.doubts.unknown > 0;
         let others = [self.has_schema_id().then_some(ONE_ID), is_undecoded.then_some(UNDECODED)];
-        let all = others.into_iter().flatten().chain(similar.as_deref());
+        let unlisted = self.doubts.registry_error.as_ref().map(|why| {
+            format!("removed records with an earlier schema id can stay. Repeat the command when this is solved: {why}")
+        });
+        let all = others.into_iter().flatten().chain(similar.as_deref()).chain(unlisted.as_deref());
         all.map(|text| format!("{WARNING}in `{}`, {text}", self.topic)).collect()
     }
 

@@ -198,6 +198,7 @@ impl Reader<'_> {
                 self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))
                     .await?;
             }
+            key.end_scan(&self.selection).await;
             if key.counts() == counts {
                 return Ok(());
             }
