@@ -12,7 +12,7 @@ use client::{ClientError, Cluster, Connection, OffsetSpec, Partition};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::{FetchRequest, MetadataResponse};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ErrorCode, Records, Uuid};
 
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
@@ -108,12 +108,30 @@ impl Reader {
         result.inspect_err(|_| self.partitions.clear())
     }
 
+    /// Lets the cursor notice which of the read records the logs have lost. Adds no rows.
+    pub async fn find_losses(&mut self, cursor: &mut Cursor) -> Result<()> {
+        self.refresh().await?;
+        let mut begun = self.partitions.clone();
+        begun.retain(|it| cursor.position(it.partition).offset > 0);
+        begun.sort_by_key(|it| it.leader);
+        let bytes_max = std::mem::take(&mut cursor.bytes_max);
+        let mut result = Ok(());
+        for led in begun.chunk_by(|a, b| a.leader == b.leader) {
+            result = result.and(self.fetch_from(led[0].leader, led, cursor).await);
+        }
+        cursor.bytes_max = bytes_max;
+        result
+    }
+
+    fn fetch_version(&self) -> i16 {
+        if self.topic.id.is_zero() { FETCH_BY_NAME } else { FETCH_BY_ID }
+    }
+
     async fn fetch_from(&mut self, leader: i32, partitions: &[Partition], cursor: &mut Cursor) -> Result<()> {
-        let version = if self.topic.id.is_zero() { FETCH_BY_NAME } else { FETCH_BY_ID };
         let connection = self.cluster.node(leader).await?;
         self.compare_history(&connection, partitions, cursor).await?;
         let sent = Instant::now();
-        let response = connection.call_up_to(&self.request(partitions, cursor), version).await?;
+        let response = connection.call_up_to(&self.request(partitions, cursor), self.fetch_version()).await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         check(response.error_code)?;
         let mut result = Ok(());
@@ -126,7 +144,7 @@ impl Reader {
         result
     }
 
-    /// A broker that starts from an old copy of its files repeats leader epochs, so only timestamps show that offsets are reused.
+    /// A broker that starts from an old copy of its files repeats leader epochs, so only timestamps and checksums show that offsets are reused.
     async fn compare_history(&mut self, leader: &Connection, led: &[Partition], cursor: &mut Cursor) -> Result<()> {
         let mut wanted = Vec::new();
         for &Partition { partition, .. } in led {
@@ -135,7 +153,7 @@ impl Reader {
             }
             match cursor.unread_timestamp(partition) {
                 Some(from) => wanted.push(((self.topic.name.clone(), partition), OffsetSpec::Timestamp(from))),
-                None => drop(cursor.compared.insert(partition, leader.clone())),
+                None => self.compare_last_batch(leader, partition, cursor).await?,
             }
         }
         if wanted.is_empty() {
@@ -154,9 +172,26 @@ impl Reader {
                 }) => {}
                 Err(_) => continue,
             }
-            cursor.compared.insert(partition, leader.clone());
+            self.compare_last_batch(leader, partition, cursor).await?;
         }
         result
+    }
+
+    /// Ends the comparison of a partition. A deleted or unreadable batch shows nothing.
+    async fn compare_last_batch(&self, leader: &Connection, partition: i32, cursor: &mut Cursor) -> Result<()> {
+        if let Some(fetch_offset) = cursor.progress.last_batches.get(&partition).map(|it| it.offset) {
+            let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes: 1, ..Default::default() };
+            let mut request = self.request(&[], cursor);
+            request.topics[0].partitions.push(wanted);
+            let response = leader.call_up_to(&request, self.fetch_version()).await?;
+            for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+                if let Records::Bytes(batches) = data.records {
+                    cursor.compare_batch(partition, &batches);
+                }
+            }
+        }
+        cursor.compared.insert(partition, leader.clone());
+        Ok(())
     }
 
     fn request(&self, partitions: &[Partition], cursor: &Cursor) -> FetchRequest {

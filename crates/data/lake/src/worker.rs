@@ -10,8 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use client::ClientError;
 use columns::property::{COMPLETE_AS_OF, MISSING_OFFSETS};
 use parking_lot::Mutex;
+use protocol::ErrorCode;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, debug, info, info_span, warn};
@@ -329,9 +331,17 @@ impl Worker {
     }
 
     /// Commits the rows that were read so far, and applies new erasures. A damaged file must not stop the table.
-    async fn erase(&self, session: &mut Session, settings: &Settings) -> Result<()> {
+    async fn erase(&mut self, session: &mut Session, settings: &Settings) -> Result<()> {
         let began = Instant::now();
         if began < session.erases_from || !session.tables.needs_erasing() {
+            return Ok(());
+        }
+        // The lost rows of a key can have higher offsets than its erasure.
+        if session.tables.needs_losses() && self.reader.find_losses(&mut session.cursor).await.is_err_and(is_transient)
+        {
+            // A truncated log may never reach the target.
+            session.target = None;
+            session.erases_from = Instant::now() + SHORT_PAUSE;
             return Ok(());
         }
         session.stage(settings).await?;
@@ -390,7 +400,7 @@ impl Worker {
     }
 
     /// No other worker would bring back the hidden columns of a retired table before the next start.
-    async fn finish_widening(&self, session: &mut Session, settings: &Settings) -> Result<()> {
+    async fn finish_widening(&mut self, session: &mut Session, settings: &Settings) -> Result<()> {
         while session.tables.is_widening() && self.control.borrow().is_retired {
             self.erase(session, settings).await?;
             session.tables.maintain().await?;
@@ -517,6 +527,15 @@ impl Worker {
                 session.tables.is_widening().then(|| status.widening_since.unwrap_or_else(Instant::now));
             change(status);
         });
+    }
+}
+
+/// Whether a later fetch can succeed. A damaged log must not keep an erasure from the table.
+fn is_transient(error: LakeError) -> bool {
+    match error {
+        LakeError::Client(ClientError::Refused { code: ErrorCode::KafkaStorageError, .. }) => false,
+        LakeError::Client(error) => error.is_retriable(),
+        error => matches!(error, LakeError::Truncated(_)),
     }
 }
 

@@ -73,7 +73,7 @@ pub struct EraseArgs {
     /// _timestamp, or has lines `partition,offset` or `topic,partition,offset`
     #[arg(long, value_name = "FILE")]
     offsets: Option<PathBuf>,
-    /// With --offsets: if the record at an offset has another timestamp, keep it, and erase only the table's row with your timestamp
+    /// With --offsets: if an offset has a record with another timestamp, or is beyond the log's end, erase only the table's row with your timestamp
     #[arg(long, conflicts_with_all = ["offset", "key", "key_hex", "list", "status"])]
     reused_offsets: bool,
     /// A note for the receipt, such as a ticket number. It stays, so leave out the data that you erase

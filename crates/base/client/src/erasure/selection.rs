@@ -7,11 +7,13 @@ use protocol::messages::{EraseRecordsRequest, ErasureEntry};
 use protocol::records::{NO_LEADER_EPOCH, Record, UNSEEN, key_hash};
 use thiserror::Error;
 
-use super::Readers;
+use super::{Readers, Wanted};
 use crate::ClientError;
 
 /// The controller keeps at most this number of entries, so a larger selection cannot succeed.
 pub const RECORDS_MAX: usize = 1_000_000;
+/// The hash of no key. An entry with it matches no record of a log, not even a future one. A table still erases the named row.
+const NO_KEY: Uuid = Uuid([0xff; 16]);
 const EXCERPTS_MAX: usize = 1000;
 const EXCERPT_BYTES_MAX: usize = 200;
 
@@ -54,7 +56,7 @@ pub enum Kind {
     Open,
     /// The leader has no record at this offset. The table or a follower can still have it.
     NotInLog,
-    /// The leader has another record at this offset, which stays. The table can still have the wanted record.
+    /// The leader has another record at this offset, which stays, or its log ends before. The table can still have the wanted record.
     Replaced,
     /// No single record: the entry covers a key in offsets that the leader no longer has.
     Unseen,
@@ -166,6 +168,18 @@ impl Selection {
         let Some(timestamp) = timestamp else { return self.missing.push((partition, offset)) };
         let entry = ErasureEntry { partition, offset, leader_epoch: NO_LEADER_EPOCH, timestamp, ..Default::default() };
         self.records.push(Selected { entry, kind, excerpt: None });
+    }
+
+    /// Takes the wanted offsets from the log's `end` on that have a timestamp. Only a table can have these records.
+    pub fn take_lost_rows(&mut self, partition: i32, end: i64, wanted: &mut Wanted) {
+        let Wanted::Offsets(offsets) = wanted else { return };
+        offsets.retain(|&(offset, timestamp)| {
+            let Some(timestamp) = timestamp.filter(|_| self.has_table && offset >= end) else { return true };
+            let row = ErasureEntry { partition, offset, timestamp, ..Default::default() };
+            let entry = ErasureEntry { leader_epoch: NO_LEADER_EPOCH, key_hash: NO_KEY, ..row };
+            self.records.push(Selected { entry, kind: Kind::Replaced, excerpt: None });
+            false
+        });
     }
 
     pub(super) fn add_unseen(&mut self, partition: i32, offset: i64, leader_epoch: i32, key: &[u8]) {

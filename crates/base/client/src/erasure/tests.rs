@@ -232,3 +232,13 @@ fn a_key_covers_the_table_of_an_empty_topic_in_its_first_epoch() {
         assert_eq!(selection.records.len(), usize::from(has_table));
     }
 }
+
+#[test]
+fn a_row_beyond_the_end_of_the_log_gets_an_entry_that_matches_no_future_record() {
+    let (mut selection, mut wanted) = (topic(false, true), Wanted::Offsets([(19, Some(TIME))].into()));
+    topic(false, false).take_lost_rows(0, 19, &mut wanted);
+    selection.take_lost_rows(0, 19, &mut wanted);
+    let erased = protocol::records::ErasedRecords::new(selection.topic_id, [&selection.records[0].entry]);
+    assert!(!erased.contains(19, Some(0), TIME, None));
+    assert_eq!(found(select(selection, wanted)), [(19, Replaced, true)]);
+}

@@ -63,6 +63,9 @@ pub(super) struct Filter<'a> {
     leader_epoch: i32,
 }
 
+/// The base sequence of the empty batches that fill an accepted loss. The lake reads it, to tell lost records from deleted keys.
+pub(crate) const LOST_SEQUENCE: i32 = i32::from_be_bytes(*b"LOST");
+
 /// The decision about a batch, based on its transaction.
 struct TransactionVerdict {
     /// All records can be removed.
@@ -145,7 +148,7 @@ impl<'a> Filter<'a> {
     }
 
     /// Returns whether at least the header must be kept. It can contain the last sequence number or epoch of a producer, or mark the end of
-    /// the cleaned part.
+    /// the cleaned part, or an accepted loss.
     fn must_keep_header(&self, header: &BatchHeader) -> bool {
         let last_of_producer = || {
             let Some(last) = self.producers.get(&header.producer_id) else { return false };
@@ -154,7 +157,8 @@ impl<'a> Filter<'a> {
                 None => header.is_control() && header.producer_epoch == last.epoch,
             }
         };
-        header.next_offset() == self.round.end_offset || (header.has_producer_id() && last_of_producer())
+        let marks_loss = is_placeholder(header) && header.base_sequence == LOST_SEQUENCE;
+        marks_loss || header.next_offset() == self.round.end_offset || (header.has_producer_id() && last_of_producer())
     }
 
     /// Filters the records of a batch.

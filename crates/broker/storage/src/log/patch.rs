@@ -131,7 +131,11 @@ fn abort_marker(abort: &AbortedTransaction, producers: &[ProducerEntry]) -> Byte
 /// Builds a batch that uses up to this many offsets.
 fn without_records(offsets: i64) -> Bytes {
     let last_offset_delta = offsets.min(super::gaps::BOUNDARY_OFFSETS) as i32 - 1;
-    empty_batch(&BatchHeader { last_offset_delta, ..header_of(&BatchBuilder::new(0, Compression::None).build()) })
+    empty_batch(&BatchHeader {
+        last_offset_delta,
+        base_sequence: crate::cleaner::LOST_SEQUENCE,
+        ..header_of(&BatchBuilder::new(0, Compression::None).build())
+    })
 }
 
 fn header_of(built: &[u8]) -> BatchHeader {

@@ -283,6 +283,21 @@ fn a_batch_inside_a_value_is_not_taken_for_a_record() {
 }
 
 #[sim::test]
+fn the_cleaner_keeps_the_mark_of_an_accepted_loss() {
+    let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
+    let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));
+    let replica = Replica::with(&batches).compacted();
+    replica.damage(&batches[3], 80..90);
+    replica.scan();
+    replica.repair(&[]).unwrap();
+    let mark = replica.stored()[3].clone();
+    assert_eq!(header(&mark).base_sequence.to_be_bytes(), *b"LOST");
+    let (host, dirs) = (host(&replica.disk, 1), vec![replica.dir.clone()]);
+    storage::Cleaner::new(host, dirs, storage::CleanerSettings::default).clean_filthiest().unwrap();
+    assert!(replica.stored().contains(&mark) && !replica.stored().contains(&batches[4]));
+}
+
+#[sim::test]
 fn the_cleaner_leaves_a_segment_with_a_hole_until_its_repair() {
     let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
     let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));

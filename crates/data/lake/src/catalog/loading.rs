@@ -142,7 +142,7 @@ impl Version {
 
     fn with_status(mut self, status: Option<&Status>, asked: Instant) -> Version {
         let is_fresh = status.is_some_and(|status| status.covers(asked));
-        // An upsert table stores a reason if it has missed records for good.
+        // A table stores a reason if it has missed records for good.
         let is_complete = is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);
         let properties = [
             (COMPLETE, Some(is_complete.to_string())),

@@ -129,6 +129,21 @@ pub struct Progress {
     pub timestamps_max: BTreeMap<i32, i64>,
     #[serde(default, skip_serializing_if = "Losses::is_empty")]
     pub losses: Losses,
+    /// For each partition, the last batch that the lake has read as its producer wrote it.
+    #[serde(default)]
+    pub last_batches: BTreeMap<i32, Fingerprint>,
+    /// Whether a log has unread records at unknown offsets before its position.
+    #[serde(default)]
+    pub has_missed_history: bool,
+}
+
+/// Identifies a batch. Within one history of a log, the epoch and the offset determine the checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fingerprint {
+    pub epoch: i32,
+    pub offset: i64,
+    /// Only half of the checksum, because it can outlive an erasure of the batch.
+    pub crc: u16,
 }
 
 impl Progress {

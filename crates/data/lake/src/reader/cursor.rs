@@ -11,7 +11,7 @@ use protocol::records::{BatchError, BatchHeader, Batches, Header, Record, Record
 use tracing::warn;
 
 use crate::error::{LakeError, Result};
-use crate::iceberg::metadata::{Position, Progress};
+use crate::iceberg::metadata::{Fingerprint, Position, Progress};
 use crate::rows::Row;
 
 /// The maximum size of a decompressed batch.
@@ -19,6 +19,8 @@ const INFLATED_BYTES_MAX: usize = 256 << 20;
 /// A header needs 2 bytes in a batch, but 64 bytes in memory.
 const HEADERS_MAX: usize = 100_000;
 const TOO_MANY_HEADERS: &str = "the record has more than 100,000 headers, and `_headers` lacks the others";
+/// The base sequence of the empty batches with which a broker fills an accepted loss.
+const LOST_SEQUENCE: i32 = i32::from_be_bytes(*b"LOST");
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<i32, i64>;
@@ -28,6 +30,8 @@ pub struct Cursor {
     pub progress: Progress,
     /// The cursor is full when its rows need this much memory.
     pub bytes_max: usize,
+    /// The end of the last accepted loss that this cursor has passed.
+    pub loss_ends: Offsets,
     rows: Vec<Row>,
     /// This many rows have their schemas.
     pub(super) resolved: usize,
@@ -50,6 +54,7 @@ impl Cursor {
             warn!(
                 "the topic was deleted and created again. The table keeps its rows, so `_partition` and `_offset` can repeat"
             );
+            progress.last_batches.clear();
             for (partition, position) in std::mem::take(&mut progress.partitions) {
                 progress.lose(partition, 0..position.offset);
             }
@@ -58,6 +63,7 @@ impl Cursor {
         Cursor {
             progress,
             bytes_max,
+            loss_ends: Offsets::new(),
             rows: Vec::new(),
             resolved: 0,
             bytes: 0,
@@ -97,6 +103,19 @@ impl Cursor {
             return self.rewind(partition, Position { offset, ..position });
         }
         Ok(())
+    }
+
+    /// Takes the log's batches from the offset of the last read batch on. A difference does not show where the histories diverge.
+    pub fn compare_batch(&mut self, partition: i32, batches: &[u8]) {
+        let first = Batches::new(batches).next().and_then(|batch| verify(batch.ok()?.1).ok());
+        let Some(found) = first.as_ref().and_then(fingerprint) else { return };
+        let differs = |read: &Fingerprint| found.epoch == read.epoch && found.offset <= read.offset && found != *read;
+        if self.progress.last_batches.get(&partition).is_some_and(differs) {
+            let end = self.position(partition).offset;
+            self.progress.lose(partition, 0..end);
+            self.progress.last_batches.remove(&partition);
+            self.progress.has_missed_history = true;
+        }
     }
 
     fn raise_timestamp(&mut self, partition: i32, timestamp: i64) {
@@ -184,6 +203,10 @@ impl Cursor {
                 let is_whole = i64::from(header.records_count)
                     >= header.next_offset().saturating_sub(header.base_offset.min(from));
                 self.raise_timestamp(partition, header.max_timestamp);
+                self.progress.last_batches.extend(fingerprint(&header).map(|it| (partition, it)));
+                if header.records_count == 0 && !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE {
+                    self.loss_ends.insert(partition, next);
+                }
                 if !is_whole {
                     self.progress.gaps += 1;
                     // Another replica can still have the compacted records.
@@ -259,9 +282,18 @@ impl Cursor {
             to.offset
         );
         self.progress.truncated_offsets += lost;
+        self.progress.last_batches.remove(&partition);
         self.progress.lose(partition, to.offset..to.offset + lost);
         Err(LakeError::Truncated(partition))
     }
+}
+
+/// Returns `None` for a batch that compaction, an erasure or a repair can have written.
+fn fingerprint(header: &BatchHeader) -> Option<Fingerprint> {
+    let is_whole = header.records_count > header.last_offset_delta && header.delete_horizon_ms().is_none();
+    let (epoch, offset) = (header.partition_leader_epoch, header.base_offset);
+    // The messages of old formats have no epoch, also after their conversion.
+    (is_whole && !header.is_control() && epoch >= 0).then_some(Fingerprint { epoch, offset, crc: header.crc as u16 })
 }
 
 /// Stops after the first header beyond the limit.
@@ -319,6 +351,36 @@ mod tests {
         let is_lost = |(offset, timestamp)| cursor.progress.losses.can_include(0, offset, timestamp);
         assert_eq!([(0, 5), (1, 9), (2, 7), (2, 10), (3, 7)].map(is_lost), [true, true, true, false, false]);
         assert_eq!(cursor.position(0).offset, 1);
+    }
+
+    #[test]
+    fn only_another_batch_at_the_same_offset_and_epoch_shows_a_missed_history() {
+        let batch = |offset, epoch, value: u8| {
+            BatchBuilder::new(offset, Compression::None)
+                .leader_epoch(epoch)
+                .append(5, None, Some(&[value]), &[])
+                .build()
+        };
+        let (mut cursor, read) = (at(100), batch(100, 3, 0));
+        cursor.add(PartitionData { records: Records::Bytes(read.clone()), ..PartitionData::default() }).unwrap();
+        let emptied = empty_batch(&BatchHeader::parse(&read).unwrap());
+        for found in [read, emptied, Bytes::new(), batch(101, 3, 1), batch(100, 4, 1)] {
+            cursor.compare_batch(0, &found);
+            assert!(!cursor.progress.has_missed_history);
+        }
+        cursor.compare_batch(0, &batch(100, 3, 1));
+        assert!(cursor.progress.has_missed_history && cursor.progress.losses.can_include(0, 7, 5));
+    }
+
+    #[test]
+    fn only_a_marked_empty_batch_is_an_accepted_loss() {
+        let header = BatchHeader::parse(&BatchBuilder::new(100, Compression::None).build()).unwrap();
+        for (base_sequence, end) in [(-1, None), (i32::from_be_bytes(*b"LOST"), Some(101))] {
+            let (mut cursor, records) =
+                (at(100), Records::Bytes(empty_batch(&BatchHeader { base_sequence, ..header })));
+            cursor.add(PartitionData { records, ..PartitionData::default() }).unwrap();
+            assert_eq!(cursor.loss_ends.get(&0).copied(), end);
+        }
     }
 
     #[test]

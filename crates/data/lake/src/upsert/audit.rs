@@ -19,6 +19,8 @@ pub struct Audit {
     pub truncated_offsets: i64,
     /// Whether the record of a row is outside of the log's offsets.
     pub has_unchecked_rows: bool,
+    /// The end of each partition's last accepted loss.
+    pub loss_ends: Offsets,
 }
 
 impl Audit {
@@ -26,7 +28,13 @@ impl Audit {
         let mut rows = Vec::from_iter(keys.origins().map(|it| (it.partition, it.offset, true)));
         rows.sort_unstable();
         rows.dedup();
-        Audit { rows, gaps: progress.gaps, truncated_offsets: progress.truncated_offsets, has_unchecked_rows: false }
+        Audit {
+            rows,
+            gaps: progress.gaps,
+            truncated_offsets: progress.truncated_offsets,
+            has_unchecked_rows: false,
+            loss_ends: Offsets::new(),
+        }
     }
 
     fn find(&self, partition: i32, offset: i64) -> Option<usize> {
@@ -46,6 +54,11 @@ impl Audit {
         self.rows
             .retain(|(at, offset, _)| starts.get(at).zip(ends.get(at)).is_some_and(|(a, b)| (a..b).contains(&offset)));
         self.has_unchecked_rows = self.rows.len() < missing;
+    }
+
+    /// Whether an accepted loss can include the record of a row, or the record that has replaced it.
+    pub fn can_be_lost(&self, row: Origin) -> bool {
+        self.loss_ends.get(&row.partition).is_some_and(|end| row.offset < *end)
     }
 
     /// Whether the topic lacks the record of a row. Call it after [`Audit::finish`].

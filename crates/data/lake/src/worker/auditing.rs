@@ -49,6 +49,7 @@ impl Worker {
                 sleep(SHORT_PAUSE).await;
             }
         }
+        audit.loss_ends = cursor.loss_ends;
         audit.finish(&self.reader.starts().await?, &ends);
         Ok(Some(audit))
     }

@@ -256,12 +256,13 @@ async fn scan(
     cluster: &mut Cluster,
     selection: &mut Selection,
     partition: i32,
-    wanted: Wanted,
+    mut wanted: Wanted,
     mut key: Option<&mut Key>,
     left: &Cell<i64>,
 ) -> Result<(), Box<dyn Error>> {
     let start = offset(cluster, &selection.topic, partition, OffsetSpec::Earliest).await?;
     let end = offset(cluster, &selection.topic, partition, OffsetSpec::Latest).await?;
+    selection.take_lost_rows(partition, end, &mut wanted);
     let (mut scan, mut advanced) = (Scan::new(partition, start..end, wanted)?, Instant::now());
     while let Some(request) = scan.request(selection) {
         left.set(scan.offsets_left());

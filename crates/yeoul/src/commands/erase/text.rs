@@ -85,7 +85,7 @@ pub fn preview(records: usize, rows: &[Row], notices: &[String]) -> String {
 pub fn other_record(selection: &Selection) -> Option<String> {
     let ErasureEntry { partition, offset, .. } = selection.records.iter().find(|it| it.kind == Kind::Replaced)?.entry;
     Some(format!(
-        "Topic `{}`, partition {partition}: offset {offset} has a record with another timestamp. Check that the file has the \
+        "Topic `{}`, partition {partition}: offset {offset} has a record with another timestamp, or is out of range. Check that the file has the \
          milliseconds. If the table's row is from before a truncation, or from a deleted topic, add --reused-offsets.",
         selection.topic
     ))
@@ -130,9 +130,9 @@ pub fn notices(selection: &Selection, readers: &Readers, is_by_key: bool) -> Vec
             )
         }),
         names(of_kind(Kind::Replaced).map(place)).map(|offsets| {
-            format!("{WARNING}the record at {offsets} has another timestamp, and stays. Only a row of the table with your timestamp is erased.")
+            format!("{WARNING}the record at {offsets} has another timestamp, and stays, or the log ends before it. Only a row of the table with your timestamp is erased.")
         }),
-        selection.named().any(|it| !it.entry.key_hash.is_zero()).then(|| {
+        selection.named().any(|it| it.kind != Kind::Replaced && !it.entry.key_hash.is_zero()).then(|| {
             format!("Topic `{topic}` is compacted, so the older values of these keys are erased too. Newer values stay. No tombstone is written.")
         }),
         of_kind(Kind::Unseen).next().map(|_| {

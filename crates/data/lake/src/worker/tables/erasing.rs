@@ -32,6 +32,12 @@ impl Tables {
         !self.shared.erasures_of(&self.topic).iter().all(|erasure| self.has_applied(erasure))
     }
 
+    /// Whether a new erasure names a key, so that its rows depend on the known losses.
+    pub fn needs_losses(&self) -> bool {
+        let has_key = |erasure: &Erasure| erasure.request.entries.iter().any(|entry| !entry.key_hash.is_zero());
+        self.shared.erasures_of(&self.topic).iter().any(|erasure| !self.has_applied(erasure) && has_key(erasure))
+    }
+
     /// Removes the rows that the lake read before the broker hid them.
     pub(super) fn filter(&self, rows: &mut Vec<Row>, topic_id: &str) {
         let (erasures, mut starts) = (self.shared.erasures_of(&self.topic), BTreeMap::new());

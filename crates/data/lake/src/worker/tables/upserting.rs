@@ -35,8 +35,10 @@ const REFILL: &str = "`yeoul lake drop --topic TOPIC --location LOCATION --execu
      The lake then fills it again from the topic. That loses each row whose record the topic lacks, so export the table first";
 const ONLY_COPY: &str = "These rows stay until their keys change. The table can have their only copy, \
      so export it and produce the rows again if consumers need them";
-const VANISHED: &str = "the topic lacks the records of some rows, although no tombstone has had the time to expire. \
-     The broker lost them, or their keys were deleted under an earlier cleanup.policy or delete.retention.ms";
+const VANISHED: &str = "the topic lacks the records of some rows, \
+     and the lake cannot tell whether the broker lost them or their keys were deleted";
+const REUSED: &str =
+    "a broker has started from old files and reused offsets, so the table lacks some of the new records";
 const WHOLE_EVENTS: &str = "the rows seem to be change events of Debezium, so deleted rows can remain. Set \
      yeoul.table.envelope=debezium for the rows of the source table, or yeoul.table.envelope=none to keep the events";
 const FROZEN_MODE: &str = "the table has rows, so it ignores the change of yeoul.table.mode or yeoul.table.envelope";
@@ -56,7 +58,7 @@ struct Saved {
     /// Whether offsets can name the records of an earlier topic.
     is_recreated: bool,
     may_lack_tombstones: bool,
-    /// The records that the last audit has missed although no tombstone can have vanished, as after an accepted loss.
+    /// The records that the last audit has missed before an accepted loss, or although no tombstone can have vanished.
     #[serde(default)]
     vanished: Losses,
     /// The columns that have had Debezium's placeholder.
@@ -152,7 +154,8 @@ impl Upserts {
         let is_lost = |row: Origin| has_unknown_losses || row.can_be_in(&progress.losses);
         let is_missing = |row: Origin| audit.lacks(row) && !is_lost(row);
         if is_late {
-            let is_deleted = |row: Origin| is_missing(row) && !row.can_be_in(&saved.vanished);
+            let is_deleted =
+                |row: Origin| is_missing(row) && !audit.can_be_lost(row) && !row.can_be_in(&saved.vanished);
             let count = keys.origins().filter(|row| is_deleted(*row)).count();
             if count > 0 {
                 warn!(
@@ -166,7 +169,7 @@ impl Upserts {
         for row in keys.origins().filter(|row| is_missing(*row)) {
             saved.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
         }
-        let has_unchecked_rows = audit.has_unchecked_rows || !saved.vanished.is_empty() || keys.origins().any(is_lost);
+        let has_unchecked_rows = audit.has_unchecked_rows || keys.origins().any(is_lost);
         saved.may_lack_tombstones |= is_late && has_unchecked_rows;
         saved.audited_gaps = audit.gaps;
     }
@@ -245,7 +248,8 @@ impl Maintained {
         warnings.extend(self.ignores_mode.then(|| format!("{FROZEN_MODE}. {REFILL}")));
         warnings.extend(self.has_whole_events().then(|| WHOLE_EVENTS.to_owned()));
         let missed = saved.filter(|saved| saved.may_lack_tombstones || progress.skipped_offsets > 0);
-        let missed = missed.map(|_| format!("{MISSED}. {REFILL}"));
+        let missed = progress.has_missed_history.then_some(REUSED).or(missed.map(|_| MISSED));
+        let missed = missed.map(|cause| format!("{cause}. {REFILL}"));
         warnings
             .iter()
             .chain(&missed)

@@ -385,6 +385,21 @@ async fn a_row_stays_if_its_record_vanishes_before_a_tombstone_can_expire() {
 }
 
 #[tokio::test]
+async fn a_late_audit_keeps_the_rows_of_an_accepted_loss() {
+    let mut lake = Lake::new(9).await;
+    ["lost", "deleted"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    lake.complete().await;
+    (lake.progress.gaps, lake.settings.is_compacted) = (1, true);
+    let mut audit = lake.tables.settle(None, &lake.progress, &lake.settings).unwrap();
+    audit.loss_ends.insert(0, 1);
+    audit.finish(&[(0, 0)].into(), &[(0, 2)].into());
+    assert!(lake.tables.settle(Some(audit), &lake.progress, &lake.settings).is_none());
+    lake.commit().await;
+    assert_eq!(lake.column("_offset"), ["lost=0"]);
+    assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
+}
+
+#[tokio::test]
 async fn a_table_is_incomplete_until_the_key_of_a_vanished_record_changes() {
     let mut lake = Lake::new(9).await;
     ["vanished", "intact"].iter().for_each(|key| lake.produce(0, key, "{}"));
