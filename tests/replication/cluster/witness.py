@@ -227,6 +227,19 @@ def deleted_records(cluster):
         topic.check_values(topic.written[start:], start)
 
 
+def retry_of_history(cluster):
+    """a broker that returns through the witness recognizes the retries of deleted batches that the witness never had"""
+    topic = during_absence(cluster, "retried")
+    expect(topic.delete_records(5))
+    topic.written.clear()
+    # The witness asks for its seed in the background. It shows no sign of the answer, so it gets the time of some flushes.
+    Topic(cluster, "later").write(*"abcde")
+    cluster[1].kill()
+    cluster.start(2)
+    topic.write(*"abcdef")
+    topic.check_values("f", 5)
+
+
 def check_hidden(topic):
     """No node names the witness to a client, and the witness rejects the requests for records."""
     witness, brokers = topic.cluster.witness, topic.cluster.running_brokers()
@@ -389,5 +402,5 @@ def continue_through_kills(client, topic):
 
 
 SCENARIOS = [each_node_fails, hidden_witness, deleted_records, lost_disk]
-DISK_SCENARIOS = [full_broker, damaged_broker, lost_history, new_disk, lost_topic_id, full_witness]
+DISK_SCENARIOS = [full_broker, damaged_broker, lost_history, new_disk, lost_topic_id, retry_of_history, full_witness]
 SETUP_SCENARIOS = [fenced_brokers, wrong_roles, second_witness, apache_kafka_node, kafka_tools, clients]

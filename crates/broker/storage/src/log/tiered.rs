@@ -47,6 +47,20 @@ impl Log {
         self.dir().join(names::of_offset(offset, names::PRODUCER_SEED))
     }
 
+    /// Returns the offset from which the log of a witness has all records.
+    pub fn history_end(&self) -> i64 {
+        self.epochs().first().map_or(0, |first| first.start_offset).max(self.log_start_offset())
+    }
+
+    /// Adds the leader's seed at `offset` to the producers, if the history still [ends](Log::history_end) there. Only the next producer
+    /// snapshot stores it.
+    pub fn add_history(&self, offset: i64, seed: Vec<ProducerEntry>) {
+        let mut writer = self.writer.lock();
+        if !self.is_truncating() && self.history_end() == offset {
+            writer.producers.add_history(&sequences_below(seed, offset));
+        }
+    }
+
     /// Returns the seed for a replica that starts at `offset`: the earlier batches that their producers can still retry.
     pub fn seed_at(&self, offset: i64) -> Vec<ProducerEntry> {
         sequences_below(self.writer.lock().producers.to_full_snapshot(), offset)

@@ -153,6 +153,13 @@ impl Producers {
         producers
     }
 
+    /// Adds a seed without transactions. This state must have recorded all batches from the seed's offset on.
+    pub(crate) fn add_history(&mut self, seed: &[ProducerEntry]) {
+        for (id, history) in Producers::from_snapshot(seed).states {
+            self.states.entry(id).and_modify(|state| state.add_history(&history)).or_insert(history);
+        }
+    }
+
     /// Notes that the producers can retry batches below the log end offset that this state does not contain.
     pub(crate) fn allow_searches(&mut self, log_end_offset: i64) {
         self.states.values_mut().for_each(|state| state.allow_searches(log_end_offset - IDLE_OFFSETS));

@@ -120,6 +120,15 @@ impl ProducerState {
         state
     }
 
+    /// Puts the batches of a seed before the later batches of this state.
+    pub(super) fn add_history(&mut self, history: &ProducerState) {
+        let Some(last) = history.last().filter(|_| history.epoch >= self.epoch) else { return };
+        self.enter_epoch(history.epoch);
+        let later = Vec::from_iter(self.batches().iter().copied().filter(|it| it.last_offset > last.last_offset));
+        (self.batches, self.batches_len) = (history.batches, history.batches_len);
+        later.into_iter().for_each(|batch| self.push(batch));
+    }
+
     pub(super) fn to_entry(&self, producer_id: i64) -> ProducerEntry {
         let last = self.last();
         ProducerEntry {

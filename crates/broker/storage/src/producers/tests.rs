@@ -140,6 +140,25 @@ fn a_seed_recognizes_the_retry_of_a_transaction_without_opening_it() {
 }
 
 #[test]
+fn a_late_seed_gives_the_state_of_the_whole_log() {
+    let nth = |number: i32| batch((number / 7) as i16, number % 7, 1, number.into());
+    let recorded = |numbers: std::ops::Range<i32>| {
+        let mut producers = Producers::default();
+        for number in numbers {
+            producers.record(&nth(number).header(), None);
+        }
+        producers
+    };
+    for (first, end) in (0..10).flat_map(|end| (0..=end).map(move |first| (first, end))) {
+        let mut witness = recorded(first..end);
+        for _ in 0..2 {
+            witness.add_history(&recorded(0..first).to_full_snapshot());
+            assert_eq!(witness.to_full_snapshot(), recorded(0..end).to_full_snapshot(), "{first}..{end}");
+        }
+    }
+}
+
+#[test]
 fn producers_with_an_open_transaction_do_not_expire() {
     let mut producers = after([batch(0, 0, 1, 0).transactional()]);
     assert_eq!([0, i64::MAX].map(|at| producers.expire(at, DAY_MS)), [0, 0]);

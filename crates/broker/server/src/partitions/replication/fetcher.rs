@@ -396,4 +396,10 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     if let Some(lsn) = answers.iter().filter_map(|answered| answered.replica.take_new_log_start()).max() {
         let _ = acknowledgements.wait_for_journal(lsn).await;
     }
+    let wanted = Vec::from_iter(answers.iter().filter_map(|Answered { replica, position, answer, .. }| {
+        replica.take_wanted_seed(position.leader_epoch, *answer).map(|seed| (Arc::clone(replica), seed))
+    }));
+    if !wanted.is_empty() {
+        tokio::spawn(truncations::seed_witness(Arc::clone(node), leader, wanted));
+    }
 }
