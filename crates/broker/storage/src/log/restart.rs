@@ -31,7 +31,8 @@ impl Log {
         self.moving.note_restart();
         self.aborted.truncate(0);
         writer.snapshots.clear();
-        self.set_producers(writer, self.seeded_producers(offset)?);
+        let producers = self.unstored_producers(writer, offset).map_or_else(|| self.seeded_producers(offset), Ok)?;
+        self.set_producers(writer, producers);
         writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         Ok(())

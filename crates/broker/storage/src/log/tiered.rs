@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use super::Log;
 use super::producer_files::{PendingSnapshot, snapshot_path};
+use super::{Log, Writer};
 use crate::files::producer_snapshot;
 use crate::files::{load_whole, names, store_whole};
 use crate::producers::{Producers, sequences_below};
@@ -75,6 +75,25 @@ impl Log {
         self.flush_new_names(&mut self.destage.lock())?;
         let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_stamp());
         Ok(store_whole(&*self.partition_dir.disk, &self.seed_path(offset), &bytes)?)
+    }
+
+    /// Like [`store_seed`](Log::store_seed), but keeps the seed in memory after an error. A full disk must not prevent the restart, which
+    /// frees space.
+    pub fn keep_seed(&self, offset: i64, producers: Vec<ProducerEntry>) {
+        let has_failed = self.store_seed(offset, producers.clone()).is_err();
+        self.writer.lock().unstored_seed = has_failed.then_some((offset, producers));
+    }
+
+    /// Tries again to store a [kept seed](Log::keep_seed) after the removal of the segments. Returns its producers if that fails too.
+    pub(super) fn unstored_producers(&self, writer: &mut Writer, offset: i64) -> Option<Producers> {
+        let is_missing = || !self.partition_dir.disk.exists(&self.seed_path(offset));
+        let (_, seed) = writer.unstored_seed.take().filter(|(at, _)| *at == offset && is_missing())?;
+        let error = self.store_seed(offset, seed.clone()).err()?;
+        tracing::warn!(%error, "cannot store the producers of deleted records, so a retried batch can appear twice after a crash");
+        let producers = Producers::from_snapshot(&seed);
+        // A later step of the restart can fail, and the follower then repeats it.
+        writer.unstored_seed = Some((offset, seed));
+        Some(producers)
     }
 
     /// Returns the producers of a log that has just started again. With a seed, it leaves the same files as the expiry of all records:

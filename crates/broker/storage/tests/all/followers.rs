@@ -193,6 +193,24 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
 }
 
 #[sim::test]
+fn a_log_starts_again_with_a_seed_that_a_full_disk_has_refused() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let log = follower(&dir, 5);
+    disk.fail_writes(".seed", std::io::ErrorKind::StorageFull);
+    let entry = storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() };
+    log.keep_seed(100, vec![entry]);
+    log.restart_at(100, 5).unwrap();
+    assert!(log.has_producer(77));
+    disk.heal();
+    log.restart_at(100, 5).unwrap();
+    disk.lose_power(&SeededRandom::new(1));
+    drop((dir, log));
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert!(follower(&dir, 5).has_producer(77));
+}
+
+#[sim::test]
 fn fetched_records_with_acknowledgement_from_memory_need_no_flush() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

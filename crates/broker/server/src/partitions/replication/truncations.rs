@@ -123,10 +123,7 @@ async fn copy_seed(node: &Node, leader: i32, replica: &LocalReplica, truncation:
         }
     };
     let log = replica.log();
-    // A full disk must not prevent the truncation, which frees space.
-    if let Ok(Err(error)) = quorum::spawn_blocking(move || log.store_seed(truncation.offset, seed)).await {
-        tracing::warn!(%error, "cannot store the producers of deleted records, so a retried batch can appear twice");
-    }
+    let _ = quorum::spawn_blocking(move || log.keep_seed(truncation.offset, seed)).await;
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.
