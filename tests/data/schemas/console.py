@@ -115,7 +115,7 @@ def produces(broker):
     key_id, value_id = register("stock-key", '"string"'), register("stock-value", item)
     header = ("__value_schema_id", framed(value_id, b""))
     write(broker, "stock", (b"a", b'{"n":1}'), (None, avro(value_id, item, {"n": 2})[5:], header))
-    browser.get("/topics/stock").says("key without schema", "no schema")
+    browser.get("/topics/stock").says("key lacks the schema", "lacks the schema")
     browser.submit(browser.get("/topics/stock/produce"), "Produce message", key="b", value='{"n": 3}', partition=0)
     browser.submit(browser.get("/topics/stock/produce?partition=0&offset=1"), "Produce message", value='{"n": 4}')
     browser.api("/topics/stock/messages", "POST", {"copy_of": {"partition": 0, "offset": 0}}, 201)
@@ -130,6 +130,17 @@ def produces(broker):
                           capture_output=True, text=True, timeout=SECONDS_MAX)
     same([it["offset"] for it in map(json.loads, done.stdout.splitlines()) if it.get("valueLacksSchema")], [0, 5])
     check("value at offset 0 of stock-0: it has no schema id" in done.stderr, done.stderr)
+
+
+def other_schemas(broker):
+    """Schema 1 belongs to `orders`."""
+    browser, register = Browser(broker), broker.registry.register
+    old, _, _ = register("bins-key", record("Bin", n="int")), register("bins-key", record("Bin", n="long")), register("bins-value", '"long"')
+    write(broker, "bins", (framed(old, b"\x02"), avro(1, ORDER, order(1))))
+    check(messages(browser, "bins")[0]["value"]["lacks_schema"], "the value has no mark")
+    check("another topic" in str(browser.api("/topics/bins/messages", "POST", {"value": "{}", "value_schema": "1"}, 400)), "the error has no reason")
+    browser.api("/topics/bins/messages", "POST", {"key": '{"n": 1}', "partition": 0}, 201)
+    same(stored(browser, "bins", 1, "key"), framed(old, b"\x02"))
 
 
 def produces_without_subject(broker):
@@ -223,6 +234,7 @@ def run(suite):
         suite.step("console: SQL has the types of the schema", queries, broker)
         suite.step("console: pages show subjects, versions and differences", pages, broker)
         suite.step("console: a new message gets the topic's schema, and one without it gets a mark", produces, broker)
+        suite.step("console: another topic's schema gets a mark or a refusal, and a key keeps its producers' version", other_schemas, broker)
         suite.step("console: record types and earlier messages also name the schema", produces_without_subject, broker)
         suite.step("console: a viewer sees only the schemas of permitted topics", own_permissions, suite)
         suite.step("console: the same holds with another registry", external_permissions, broker)

@@ -4,7 +4,7 @@
 //! also looks at the subjects of the schema.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,6 +160,19 @@ impl Relation {
     }
 }
 
+/// Whether a schema with these subjects belongs only to other topics, although `topic` has a schema of its own. An outage gives false.
+pub async fn is_misplaced(client: &Client, topic: &str, part: Part, subjects: &[String]) -> bool {
+    let names_topics = !subjects.is_empty() && subjects.iter().all(|it| registry::topic_of(it) != it);
+    if !names_topics || matches!(Relation::of(topic, part, subjects), Relation::Own | Relation::Similar) {
+        return false;
+    }
+    // The topic's subject can be an alias of one of these.
+    let subject = part.subject(topic);
+    let Ok(latest) = client.latest(&subject).await else { return false };
+    let own = client.schema(SchemaId::Number(latest), &subject).await;
+    own.is_ok_and(|own| !own.subjects.iter().any(|it| subjects.contains(it)))
+}
+
 /// The result for a key or a value.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Decoded<T> {
@@ -200,6 +213,8 @@ pub struct Decoder<S = Schema> {
     part: Part,
     parse: fn(Source, Origin) -> Result<S, String>,
     entries: HashMap<SchemaId, Entry<S>>,
+    /// The entries of which [`is_misplaced`] is true.
+    misplaced: HashSet<SchemaId>,
     cached_bytes: usize,
     /// Whether the topic has a subject, or a schema has decoded a record.
     uses_registry: bool,
@@ -228,6 +243,7 @@ impl<S> Decoder<S> {
             part,
             parse,
             entries: HashMap::new(),
+            misplaced: HashSet::new(),
             cached_bytes: 0,
             uses_registry: false,
             has_live_subject: None,
@@ -286,6 +302,11 @@ impl<S> Decoder<S> {
         self.uses_registry || self.has_live_subject == Some(true)
     }
 
+    /// Returns [`is_misplaced`] for a schema that the decoder has just used.
+    pub fn is_misplaced(&self, id: SchemaId) -> bool {
+        self.misplaced.contains(&id)
+    }
+
     fn expects_schema(&self, frame: &Frame) -> bool {
         self.uses_registry || frame.is_likely()
     }
@@ -296,6 +317,9 @@ impl<S> Decoder<S> {
             Ok(Registered { source, subjects }) => {
                 let bytes = source.references.iter().fold(source.text.len(), |sum, (_, text)| sum + text.len());
                 let relation = Relation::of(&self.topic, self.part, &subjects);
+                if is_misplaced(&self.client, &self.topic, self.part, &subjects).await {
+                    self.misplaced.insert(frame.id);
+                }
                 let origin = Origin { id: frame.id, owner: relation.owner() };
                 (Entry::Found(relation, (self.parse)(source, origin).map(Arc::new)), bytes)
             }
@@ -304,6 +328,7 @@ impl<S> Decoder<S> {
         };
         if self.entries.len() >= ENTRIES_MAX || self.cached_bytes + bytes > CACHED_BYTES_MAX {
             (self.entries, self.cached_bytes) = (HashMap::new(), 0);
+            self.misplaced.retain(|id| *id == frame.id);
         }
         self.cached_bytes += bytes;
         self.entries.insert(frame.id, entry);

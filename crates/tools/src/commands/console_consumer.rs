@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 pub use arguments::ConsoleConsumerArgs;
 use arguments::{Plan, Source, Writer};
-use decoding::{Decoding, Text, Texts};
+use decoding::{Decoding, Texts};
 use reader::Reader;
 pub use share_arguments::ConsoleShareConsumerArgs;
 
@@ -185,10 +185,10 @@ fn flush(lines: &mut Vec<u8>) -> io::Result<()> {
 
 fn with_texts(record: &ConsumerRecord, [key, value]: Texts) -> Cow<'_, ConsumerRecord> {
     let mut record = Cow::Borrowed(record);
-    if let Text::Json(key) = key {
+    if let Some(key) = key.json {
         record.to_mut().key = Some(key.into());
     }
-    if let Text::Json(value) = value {
+    if let Some(value) = value.json {
         record.to_mut().value = Some(value.into());
     }
     record

@@ -56,5 +56,7 @@ pub const NO_PRODUCER_ID: i64 = -1;
 pub const NO_PRODUCER_EPOCH: i16 = -1;
 /// The sequence number of a batch without one, from a plain producer or in a control batch.
 pub const NO_SEQUENCE: i32 = -1;
+/// The base sequence of the empty batches that fill an accepted loss. The lake reads it, to tell lost records from deleted keys.
+pub const LOST_SEQUENCE: i32 = i32::from_be_bytes(*b"LOST");
 /// The leader epoch of a batch that no leader has appended yet.
 pub const NO_LEADER_EPOCH: i32 = -1;

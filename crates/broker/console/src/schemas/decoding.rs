@@ -127,9 +127,13 @@ impl Decoding {
         }
     }
 
-    /// See [`Decoder::has_schema`].
-    pub async fn has_schema(&mut self, part: Part) -> bool {
-        self.decoders[part as usize].has_schema().await
+    /// Whether a field that names the schema `id`, or none, lacks the topic's schema.
+    pub async fn lacks_schema(&mut self, part: Part, id: Option<SchemaId>) -> bool {
+        let decoder = &mut self.decoders[part as usize];
+        match id {
+            Some(id) => decoder.is_misplaced(id),
+            None => decoder.has_schema().await,
+        }
     }
 
     /// Returns why a valid message may have stayed undecoded.

@@ -352,11 +352,12 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("Key schema", "키 스키마"),
     ("Value schema", "값 스키마"),
     ("by topic", "토픽으로 결정"),
-    ("key without schema", "스키마 없는 키"),
-    ("no schema", "스키마 없음"),
+    ("key lacks the schema", "키에 토픽 스키마 없음"),
+    ("lacks the schema", "토픽 스키마 없음"),
+    ("Schema {id} belongs to another topic.", "스키마 {id}번은 다른 토픽의 스키마입니다."),
     (
         "The topic has a schema, but this message was written without it. Consumers that use the schema fail on this message.",
-        "토픽에는 스키마가 있지만 이 메시지는 스키마 없이 기록되었습니다. 스키마를 사용하는 컨슈머는 이 메시지에서 실패합니다.",
+        "토픽에는 스키마가 있지만 이 메시지는 그 스키마 없이 기록되었습니다. 스키마를 사용하는 컨슈머는 이 메시지에서 실패합니다.",
     ),
     ("Produce a tombstone, without the value", "값 없이 툼스톤 보내기"),
     (

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use host::HashMap;
 use protocol::records::{
-    BatchError, BatchHeader, KeptRecords, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, RecordRef,
-    empty_batch, open_batch, read_end_txn, records_with_ranges,
+    BatchError, BatchHeader, KeptRecords, LOST_SEQUENCE, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID,
+    NO_SEQUENCE, RecordRef, empty_batch, open_batch, read_end_txn, records_with_ranges,
 };
 
 use super::offset_map::OffsetMap;
@@ -62,9 +62,6 @@ pub(super) struct Filter<'a> {
     /// The leader epoch of the previous batch.
     leader_epoch: i32,
 }
-
-/// The base sequence of the empty batches that fill an accepted loss. The lake reads it, to tell lost records from deleted keys.
-pub(crate) const LOST_SEQUENCE: i32 = i32::from_be_bytes(*b"LOST");
 
 /// The decision about a batch, based on its transaction.
 struct TransactionVerdict {

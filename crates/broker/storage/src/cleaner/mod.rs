@@ -24,7 +24,7 @@ pub use choice::CompactionRules;
 pub(crate) use choice::{InactiveSegment, LogFacts};
 pub use clean::{Cleaned, UnreadableBatches};
 pub(crate) use error::CleanError;
-pub(crate) use filter::{LOST_SEQUENCE, is_placeholder};
+pub(crate) use filter::is_placeholder;
 pub(crate) use output::Output;
 pub(crate) use replace::{deleted_files, finish_replacement, replace_files};
 pub use settings::CleanerSettings;

@@ -133,7 +133,7 @@ fn without_records(offsets: i64) -> Bytes {
     let last_offset_delta = offsets.min(super::gaps::BOUNDARY_OFFSETS) as i32 - 1;
     empty_batch(&BatchHeader {
         last_offset_delta,
-        base_sequence: crate::cleaner::LOST_SEQUENCE,
+        base_sequence: protocol::records::LOST_SEQUENCE,
         ..header_of(&BatchBuilder::new(0, Compression::None).build())
     })
 }

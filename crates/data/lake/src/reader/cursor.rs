@@ -7,7 +7,9 @@ use bytes::Bytes;
 use client::{Aborted, Connection};
 use protocol::Records;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::records::{BatchError, BatchHeader, Batches, Header, Record, RecordRef, RecordRefs, open_batch, verify};
+use protocol::records::{
+    BatchError, BatchHeader, Batches, Header, LOST_SEQUENCE, Record, RecordRef, RecordRefs, open_batch, verify,
+};
 use tracing::warn;
 
 use crate::error::{LakeError, Result};
@@ -19,8 +21,6 @@ const INFLATED_BYTES_MAX: usize = 256 << 20;
 /// A header needs 2 bytes in a batch, but 64 bytes in memory.
 const HEADERS_MAX: usize = 100_000;
 const TOO_MANY_HEADERS: &str = "the record has more than 100,000 headers, and `_headers` lacks the others";
-/// The base sequence of the empty batches with which a broker fills an accepted loss.
-const LOST_SEQUENCE: i32 = i32::from_be_bytes(*b"LOST");
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<i32, i64>;

@@ -39,14 +39,12 @@ pub struct DecodingPlan {
 }
 
 /// What decoding has made of a key or a value.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub enum Text {
-    /// The bytes stay.
-    #[default]
-    Stored,
-    /// The bytes stay, because they lack the topic's schema.
-    WithoutSchema,
-    Json(String),
+#[derive(Debug, Default)]
+pub struct Text {
+    /// `None` if the bytes stay.
+    pub json: Option<String>,
+    /// Whether the topic has a schema, which has not written these bytes.
+    pub lacks_schema: bool,
 }
 
 /// For a record's key, and for its value.
@@ -90,12 +88,14 @@ impl Decoding {
         bytes: &Option<Bytes>,
     ) -> Result<Result<Text, String>, Failure> {
         let mode = self.modes[part as usize];
-        let Some(bytes) = bytes.as_ref().filter(|_| mode != Mode::Off) else { return Ok(Ok(Text::Stored)) };
+        let Some(bytes) = bytes.as_ref().filter(|_| mode != Mode::Off) else { return Ok(Ok(Text::default())) };
         let ConsumerRecord { topic, partition, offset, .. } = record;
         let explain = |why: &str| format!("Cannot decode the {part} at offset {offset} of {topic}-{partition}: {why}.");
         let raw = |why: &str| format!("{} --{part}-format bytes or hex prints it without decoding.", explain(why));
         let headers = record.headers.iter().map(|header| (&*header.key, header.value.as_deref()));
-        let decoded = match Frame::of(part, bytes, headers) {
+        let frame = Frame::of(part, bytes, headers);
+        let id = frame.as_ref().map(|frame| frame.id);
+        let decoded = match frame {
             Some(frame) if mode != Mode::Hint => {
                 let frame = if mode == Mode::Required { frame.certain() } else { frame };
                 self.read(topic, part, &frame).await.map_err(|why| Failure::Failed(raw(&why)))?
@@ -111,7 +111,15 @@ impl Decoding {
         let lacks_id = is_plain && self.decoder(topic, part).has_schema().await;
         let decoded = if lacks_id { Decoded::Invalid(NO_ID.to_owned()) } else { decoded };
         match (decoded, mode) {
-            (Decoded::Value(json), _) => return Ok(Ok(Text::Json(json))),
+            (Decoded::Value(json), _) => {
+                let lacks_schema = id.is_some_and(|id| self.decoder(topic, part).is_misplaced(id));
+                if lacks_schema {
+                    self.report(&format!(
+                        "The {part} at offset {offset} of {topic}-{partition} has the schema of another topic."
+                    ));
+                }
+                return Ok(Ok(Text { json: Some(json), lacks_schema }));
+            }
             (Decoded::Plain, Mode::Required) => return Ok(Err(raw("it has no schema id"))),
             (Decoded::Unknown(why) | Decoded::Invalid(why), Mode::Required) => return Ok(Err(raw(&why))),
             (Decoded::Plain, _) => {}
@@ -119,11 +127,11 @@ impl Decoding {
                 self.hint(&format!("A {part} of `{topic}` is binary, and seems to have a schema id, but {why}."));
             }
             (Decoded::Invalid(why), _) => {
-                self.report(&explain(&why));
-                return Ok(Ok(Text::WithoutSchema));
+                self.report(&format!("{} The output has its bytes.", explain(&why)));
+                return Ok(Ok(Text { json: None, lacks_schema: true }));
             }
         }
-        Ok(Ok(Text::Stored))
+        Ok(Ok(Text::default()))
     }
 
     fn decoder(&mut self, topic: &Arc<str>, part: Part) -> &mut Decoder {
@@ -148,10 +156,8 @@ impl Decoding {
     fn report(&mut self, message: &str) {
         self.invalid += 1;
         match self.invalid {
-            ..MESSAGES_MAX => say(format_args!("{message} The output has its bytes.")),
-            MESSAGES_MAX => say(format_args!(
-                "{message} The output has its bytes. Further records get no message. --output json marks each."
-            )),
+            ..MESSAGES_MAX => say(format_args!("{message}")),
+            MESSAGES_MAX => say(format_args!("{message} Further records get no message. --output json marks each.")),
             _ => {}
         }
     }

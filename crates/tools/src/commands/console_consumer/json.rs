@@ -58,8 +58,8 @@ impl JsonWriter {
             timestamp: has_time.then_some(record.timestamp),
             timestamp_type: has_time.then_some(timestamp_type),
             headers: record.headers.iter().map(header).collect(),
-            key_lacks_schema: key == Text::WithoutSchema,
-            value_lacks_schema: value == Text::WithoutSchema,
+            key_lacks_schema: key.lacks_schema,
+            value_lacks_schema: value.lacks_schema,
         };
         let key = field(self.key_type, record.key.as_deref(), key)?;
         let value = field(self.value_type, record.value.as_deref(), value)?;
@@ -74,10 +74,7 @@ impl JsonWriter {
 /// Decoded JSON stays text, so that decimals keep their digits.
 fn field(field_type: FieldType, bytes: Option<&[u8]>, decoded: Text) -> Result<String, String> {
     let Some(bytes) = bytes else { return Ok("null".to_owned()) };
-    match decoded {
-        Text::Json(json) => Ok(json),
-        Text::Stored | Text::WithoutSchema => Ok(field_type.json(bytes)?.to_string()),
-    }
+    decoded.json.map_or_else(|| Ok(field_type.json(bytes)?.to_string()), Ok)
 }
 
 fn header(header: &Header) -> HeaderLine {

@@ -47,7 +47,7 @@ pub(crate) struct Content {
     /// Why the field is not decoded, in English.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub decoding_error: Option<String>,
-    /// It is true if the field names no schema, although the topic has one. Deserializers fail on such a field.
+    /// It is true if the field names no schema or that of another topic, although the topic has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lacks_schema: Option<bool>,
 }

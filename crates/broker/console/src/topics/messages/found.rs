@@ -30,7 +30,7 @@ pub(crate) struct Excerpt {
     /// The schema that the field names. Without a `decoding_error`, `bytes` has the decoded text.
     pub schema: Option<SchemaId>,
     pub decoding_error: Option<String>,
-    /// Whether the field names no schema, although the topic has one.
+    /// Whether the field names no schema or that of another topic, although the topic has one.
     pub lacks_schema: bool,
 }
 

@@ -208,7 +208,7 @@ impl Reading {
         for found in &mut messages {
             for (part, field) in [(Part::Key, &mut found.key), (Part::Value, &mut found.value)] {
                 if let (Some(field), Some(decoding)) = (field, &mut decoding) {
-                    field.lacks_schema = field.schema.is_none() && decoding.has_schema(part).await;
+                    field.lacks_schema = decoding.lacks_schema(part, field.schema).await;
                 }
             }
         }

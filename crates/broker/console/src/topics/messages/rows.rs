@@ -121,8 +121,8 @@ impl Rows {
                         Some(Transaction::Pending) => { span.warning { (t!(cx, "pending")) } " " }
                         _ => {}
                     }
-                    @if lacks_schema(&found.key) { span.warning { (t!(cx, "key without schema")) } " " }
-                    @if lacks_schema(&found.value) { span.warning { (t!(cx, "no schema")) } " " }
+                    @if lacks_schema(&found.key) { span.warning { (t!(cx, "key lacks the schema")) } " " }
+                    @if lacks_schema(&found.value) { span.warning { (t!(cx, "lacks the schema")) } " " }
                     @if let Some(id) = schema { span.quiet { (t!(cx, "schema {id}", id = id.to_string())) } " " }
                     @match &shown {
                         Some((text, is_hex)) => { @if *is_hex { span.quiet { (t!(cx, "hex")) } " " } (self.line(text)) }

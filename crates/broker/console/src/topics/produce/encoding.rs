@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use formats::decoder::{Frame, Part};
+use formats::decoder::{Frame, Part, is_misplaced};
 use formats::remote::{self, Client};
 use metadata::Topic;
 use registry::ParserError;
@@ -72,15 +72,18 @@ impl Encoder<'_> {
 
     /// The subjects of a mirrored topic and those of `RecordNameStrategy` do not name the topic. Only its messages show them.
     async fn topic_schemas(&self) -> Result<BTreeSet<SchemaId>> {
-        let failure = match self.latest_versions().await {
-            Ok(ids) if !ids.is_empty() => return Ok(ids),
-            latest => latest.err(),
+        let latest = match self.latest_versions().await {
+            Ok(ids) if !ids.is_empty() && self.part == Part::Value => return Ok(ids),
+            latest => latest,
         };
         let recent = self.recent.get_or_try_init(|| recent_schemas(self.cx, Arc::clone(self.topic))).await?;
-        match failure {
+        let used = &recent.ids[self.part as usize];
+        match latest {
             // A topic without schemas must not depend on the registry.
-            Some(error) if !recent.is_plain => Err(self.unreadable(error)),
-            _ => Ok(recent.ids[self.part as usize].clone()),
+            Err(error) if !recent.is_plain => Err(self.unreadable(error)),
+            // Partitions and compaction compare the bytes of keys, so the one version that the producers use wins.
+            Ok(ids) if !ids.is_empty() && used.len() != 1 => Ok(ids),
+            _ => Ok(used.clone()),
         }
     }
 
@@ -99,7 +102,11 @@ impl Encoder<'_> {
 
     async fn encode(&self, id: SchemaId, text: &[u8]) -> Result<Vec<u8>> {
         let registered = self.client.schema(id, &self.part.subject(&self.topic.name)).await;
-        let source = registered.map_err(|error| self.unreadable(error))?.source;
+        let remote::Registered { source, subjects } = registered.map_err(|error| self.unreadable(error))?;
+        if is_misplaced(self.client, &self.topic.name, self.part, &subjects).await {
+            let cx = self.cx;
+            return Err(Error::invalid(t!(cx, "Schema {id} belongs to another topic.", id = id.to_string())));
+        }
         let text = str::from_utf8(text).map_err(|error| self.mismatch(id, &error.to_string()))?;
         match schemas::encode(source, text.to_owned()).await {
             Ok(payload) => Ok([id.prefix(), payload].concat()),
