@@ -204,11 +204,23 @@ class Erasures:
         kept, location = self.fill(topic), self.lake.location
         self.lake.kill()
         volume = shutil.move(location, f"{location} volume")
+        os.mkdir(location)
         erasure = self.erase(topic)
         self.lake.start()
         wait_for_table(self.broker, self.lake, erasure, "Mount its volume")
         # This fails unless the mount point has stayed empty.
         os.rename(volume, location)
+        self.verify(topic, erasure, kept)
+
+    def deleted_directory(self, topic="t-deleted-directory"):
+        kept = self.fill(topic)
+        self.lake.kill()
+        shutil.rmtree(self.lake.location)
+        self.lake.start()
+        self.lake.complete(topic)
+        erasure = self.erase(topic)
+        wait_for_table(self.broker, self.lake, erasure, "earlier-tables-are-missing")
+        os.remove(f"{self.lake.location}/earlier-tables-are-missing")
         self.verify(topic, erasure, kept)
 
     def drop(self, topic, *flags, code=0):
@@ -248,6 +260,7 @@ def run(suite):
             suite.step("an erasure waits for a stopped lake whose table has no setting", erasures.without_setting)
             suite.step("an erasure waits for each location of a table, unless it is forgotten", erasures.other_location)
             suite.nightly_step("a lake without its volume neither fills a table nor confirms an erasure", erasures.unmounted)
+            suite.nightly_step("a lake fills a deleted directory again, and confirms erasures after the operator's word", erasures.deleted_directory)
             suite.step("a drop beside the lake deletes one table, and completes its erasure", erasures.dropping, "t-dropped")
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{lake.last_words()}", flush=True)

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 
 use crate::error::{LakeError, Result};
 use crate::reader::Topic;
-use crate::registration::{check_mounted, without_credentials};
+use crate::registration::{check_all_present, without_credentials};
 use crate::rows::erasure::Erasure;
 use crate::table::marks::{self, Marks};
 use crate::topics::Workers;
@@ -235,6 +235,7 @@ impl Finisher {
             LakeError::Storage(_)
                 | LakeError::OtherCluster { .. }
                 | LakeError::Unmounted(_)
+                | LakeError::Replaced(_)
                 | LakeError::Unregistered(_)
         );
         for erasure in
@@ -249,9 +250,9 @@ impl Finisher {
     async fn advance(&mut self, topic: &Topic, open: &[DescribedErasure], failure: Option<String>) -> Result<()> {
         let (shared, now_ms) = (self.workers.shared.clone(), Utc::now().timestamp_millis());
         // The volume can appear or vanish during the search for the table.
-        check_mounted(&mut self.cluster, &shared.store, &topic.name).await?;
+        check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
         let due = purge(&shared, topic, self.grace_ms, now_ms).await?;
-        check_mounted(&mut self.cluster, &shared.store, &topic.name).await?;
+        check_all_present(&mut self.cluster, &shared.store, &topic.name).await?;
         let status = self.workers.get(&topic.name).map(|worker| worker.status.borrow().clone());
         let failure = status.map_or(failure, |it| it.erasure_obstacle.or(it.problem.map(|problem| problem.text)));
         let (mut needs_rewrite, mut reported) = (false, Ok(()));

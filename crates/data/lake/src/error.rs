@@ -28,6 +28,11 @@ pub enum LakeError {
          If you have deleted the tables for good, run `mkdir -p '{0}'`"
     )]
     Unmounted(String),
+    #[error(
+        "the earlier tables of this location were missing, so the lake fills new ones, but confirms no erasure. \
+         If you have deleted the earlier tables for good, run `rm '{0}'`. Otherwise stop the lake, delete its new directory, and mount the volume"
+    )]
+    Replaced(String),
     #[error("the merge was cancelled")]
     Cancelled,
     #[error("cannot report to the cluster: {0}")]

@@ -69,7 +69,7 @@ impl Registrar {
     }
 }
 
-/// Fails if the cluster knows tables in a directory that shows no sign of them. It needs the permission Read on the topic.
+/// Fails if the cluster knows tables in a directory that shows no sign of them, unless it was probably deleted. It needs the permission Read on the topic.
 ///
 /// The first table creates the folder of all tables before its registration, and no drop deletes that folder.
 pub async fn check_mounted(cluster: &mut Cluster, store: &Store, topic: &str) -> Result<()> {
@@ -81,10 +81,26 @@ pub async fn check_mounted(cluster: &mut Cluster, store: &Store, topic: &str) ->
     let question = ConfirmErasureRequest { skips_table: true, ..registration(topic, store.location()) };
     match send(cluster, &question).await.map_err(LakeError::Unregistered)? {
         // Another thread can have created the first table meanwhile.
-        ErrorCode::DuplicateResource if !exists() => Err(LakeError::Unmounted(folder)),
+        ErrorCode::DuplicateResource if !exists() && !store.is_recreated => Err(LakeError::Unmounted(folder)),
+        ErrorCode::DuplicateResource if !exists() => {
+            warn!("{}", LakeError::Replaced(marker(store)));
+            store.put(&marker(store), Default::default()).await?;
+            Ok(std::fs::create_dir_all(&folder)?)
+        }
         ErrorCode::DuplicateResource | ErrorCode::None | ErrorCode::UnsupportedVersion => Ok(()),
         error => Err(LakeError::Unregistered(ClientError::refused(error))),
     }
+}
+
+/// Like [`check_mounted`], but also fails while tables of an earlier directory can exist elsewhere.
+pub async fn check_all_present(cluster: &mut Cluster, store: &Store, topic: &str) -> Result<()> {
+    check_mounted(cluster, store, topic).await?;
+    let is_replacement = !store.is_bucket() && store.exists(&marker(store)).await?;
+    if is_replacement { Err(LakeError::Replaced(marker(store))) } else { Ok(()) }
+}
+
+fn marker(store: &Store) -> String {
+    format!("{}/earlier-tables-are-missing", store.location())
 }
 
 /// Returns a location as the cluster knows it: a URL loses its login and its query. Azure's `container@account` is no login.

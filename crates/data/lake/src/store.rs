@@ -25,6 +25,8 @@ pub struct Store {
     /// The directory, or the bucket's URL. Keys are relative to it.
     base: Arc<str>,
     location: Arc<str>,
+    /// Whether this process has created the directory beside other files. An absent volume leaves an empty mount point instead.
+    pub is_recreated: bool,
 }
 
 impl Store {
@@ -34,15 +36,17 @@ impl Store {
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
         let base = format!("{scheme}://{}", rest.split('/').next().unwrap_or(rest));
         let objects = store::connect(&base, RetryConfig::default()).map_err(io::Error::other)?;
-        Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into() })
+        Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into(), is_recreated: false })
     }
 
     fn open_directory(path: &str) -> Result<Store> {
+        let was_missing = !std::fs::exists(path)?;
         std::fs::create_dir_all(path)?;
         let path = std::fs::canonicalize(path)?;
+        let is_recreated = was_missing && std::fs::read_dir(path.join("..")).is_ok_and(|entries| entries.count() > 1);
         let location: Arc<str> = path.to_str().ok_or_else(|| io::Error::other("the path is not UTF-8"))?.into();
         let objects = Arc::new(LocalFileSystem::new_with_prefix(&path)?.with_fsync(true));
-        Ok(Store { objects, base: location.clone(), location })
+        Ok(Store { objects, base: location.clone(), location, is_recreated })
     }
 
     pub fn location(&self) -> &str {
