@@ -30,6 +30,8 @@ use crate::writer::Writer;
 
 /// The property with [`Saved`] as JSON.
 const STATE: &str = "yeoul.upsert-state";
+/// Each version of the metadata repeats these offsets.
+const VANISHED_OFFSETS_MAX: usize = 1000;
 
 const REFILL: &str = "`yeoul lake drop --topic TOPIC --location LOCATION --execute` deletes the table. \
      The lake then fills it again from the topic. That loses each row whose record the topic lacks, so export the table first";
@@ -61,6 +63,9 @@ struct Saved {
     /// The records that the last audit has missed before an accepted loss, or although no tombstone can have vanished.
     #[serde(default)]
     vanished: Losses,
+    /// Their partitions and offsets, because the bounds include intact records. Empty if there are too many.
+    #[serde(default)]
+    vanished_offsets: BTreeSet<(i32, i64)>,
     /// The columns that have had Debezium's placeholder.
     incomplete_columns: BTreeSet<String>,
     has_tie: bool,
@@ -68,6 +73,22 @@ struct Saved {
 }
 
 impl Saved {
+    fn set_vanished(&mut self, rows: &[Origin]) {
+        self.vanished = Losses::default();
+        for row in rows {
+            self.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
+        }
+        self.vanished_offsets.clear();
+        if rows.len() <= VANISHED_OFFSETS_MAX {
+            self.vanished_offsets.extend(rows.iter().map(|row| (row.partition, row.offset)));
+        }
+    }
+
+    fn can_have_vanished(&self, row: Origin) -> bool {
+        let offsets = &self.vanished_offsets;
+        row.can_be_in(&self.vanished) && (offsets.is_empty() || offsets.contains(&(row.partition, row.offset)))
+    }
+
     fn warnings(&self, progress: &Progress) -> Vec<String> {
         let differences = [(progress.truncated_offsets > 0, LOST), (!self.vanished.is_empty(), VANISHED)];
         let differences = differences.into_iter().filter(|it| it.0).map(|(_, text)| format!("{text}. {ONLY_COPY}"));
@@ -154,8 +175,7 @@ impl Upserts {
         let is_lost = |row: Origin| has_unknown_losses || row.can_be_in(&progress.losses);
         let is_missing = |row: Origin| audit.lacks(row) && !is_lost(row);
         if is_late {
-            let is_deleted =
-                |row: Origin| is_missing(row) && !audit.can_be_lost(row) && !row.can_be_in(&saved.vanished);
+            let is_deleted = |row: Origin| is_missing(row) && !audit.can_be_lost(row) && !saved.can_have_vanished(row);
             let count = keys.origins().filter(|row| is_deleted(*row)).count();
             if count > 0 {
                 warn!(
@@ -165,10 +185,7 @@ impl Upserts {
             }
             keys.delete_if(is_deleted, deletes);
         }
-        saved.vanished = Losses::default();
-        for row in keys.origins().filter(|row| is_missing(*row)) {
-            saved.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
-        }
+        saved.set_vanished(&Vec::from_iter(keys.origins().filter(|row| is_missing(*row))));
         let has_unchecked_rows = audit.has_unchecked_rows || keys.origins().any(is_lost);
         saved.may_lack_tombstones |= is_late && has_unchecked_rows;
         saved.audited_gaps = audit.gaps;
@@ -320,8 +337,8 @@ impl Tables {
         if saved.audited_gaps != progress.gaps {
             return Some(Audit::new(keys, progress));
         }
-        if !saved.vanished.is_empty() && !keys.origins().any(|row| row.can_be_in(&saved.vanished)) {
-            saved.vanished = Losses::default();
+        if !saved.vanished.is_empty() && !keys.origins().any(|row| saved.can_have_vanished(row)) {
+            saved.set_vanished(&[]);
         }
         deletes.release_tombstones();
         keys.sweep(self.shared.keys_max, now_ms());

@@ -402,11 +402,14 @@ async fn a_late_audit_keeps_the_rows_of_an_accepted_loss() {
 #[tokio::test]
 async fn a_table_is_incomplete_until_the_key_of_a_vanished_record_changes() {
     let mut lake = Lake::new(9).await;
-    ["vanished", "intact"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    ["vanished", "intact", "last"].iter().for_each(|key| lake.produce(0, key, "{}"));
     lake.complete().await;
     lake.audit(&[1], i64::MAX).await;
     assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
     lake.produce(0, "vanished", "");
+    lake.complete().await;
+    assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
+    lake.produce(0, "last", "{}");
     lake.complete().await;
     assert_eq!((lake.property(INCOMPLETE_REASON), lake.property(WARNINGS)), ("", ""));
 }
