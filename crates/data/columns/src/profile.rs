@@ -21,7 +21,7 @@ const NESTED_NAMES_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 255;
 /// Arrays and objects below this many others are mixed.
 const DEPTH_MAX: usize = 8;
-/// The limits above guess where plain JSON has data in its names. What a schema declares has only these limits, which protect the memory.
+/// The limits above guess where plain JSON has data in its names. Declared fields have only these limits, which protect the memory.
 /// This one applies to the top level, and to all structs together. Examples can use half of it.
 const DECLARED_NAMES_MAX: usize = 10_000;
 /// A table's metadata needs 4 levels of JSON for each level, and parsers accept 128.

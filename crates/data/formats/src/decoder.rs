@@ -160,7 +160,7 @@ impl Relation {
     }
 }
 
-/// Whether a schema with these subjects belongs only to other topics, although `topic` has a schema of its own. An outage gives false.
+/// Whether a schema with these subjects belongs only to other topics, although `topic` has a subject. An outage gives false.
 pub async fn is_misplaced(client: &Client, topic: &str, part: Part, subjects: &[String]) -> bool {
     let names_topics = !subjects.is_empty() && subjects.iter().all(|it| registry::topic_of(it) != it);
     if !names_topics || matches!(Relation::of(topic, part, subjects), Relation::Own | Relation::Similar) {

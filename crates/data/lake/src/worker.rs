@@ -534,6 +534,8 @@ impl Worker {
 fn is_transient(error: LakeError) -> bool {
     match error {
         LakeError::Client(ClientError::Refused { code: ErrorCode::KafkaStorageError, .. }) => false,
+        // The partition has no leader.
+        LakeError::Client(ClientError::Refused { code: ErrorCode::BrokerNotAvailable, .. }) => true,
         LakeError::Client(error) => error.is_retriable(),
         error => matches!(error, LakeError::Truncated(_)),
     }

@@ -42,8 +42,10 @@ pub(crate) fn encode(properties: &MetaProperties, now_ms: i64) -> String {
 pub(crate) fn decode(text: &str) -> Result<MetaProperties, Malformed> {
     let properties =
         Properties::parse(text).map_err(|_| Malformed::because("meta.properties has an invalid escape"))?;
-    let [version, cluster_id, node_id, broker_id, directory_id] =
-        ["version", "cluster.id", "node.id", "broker.id", "directory.id"].map(|key| properties.get(key));
+    let [version, node_id, broker_id, directory_id] =
+        ["version", "node.id", "broker.id", "directory.id"].map(|key| properties.get(key));
+    // Blanks belong to a cluster id, and `get` would remove them.
+    let cluster_id = properties.iter().find_map(|(key, value)| (key == "cluster.id").then_some(value));
     let (node_id, missing) = match version {
         Some("0") => (broker_id, "meta.properties lacks broker.id"),
         Some("1") => (node_id, "meta.properties lacks node.id"),

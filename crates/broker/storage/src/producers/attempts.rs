@@ -33,7 +33,7 @@ struct Attempt {
     is_abandoned: bool,
     /// The sequence number of the batch that has arrived last.
     latest_sequence: i32,
-    /// How often the producer has gone back to a later batch since it sent this one.
+    /// How often the producer has repeated a later batch since it sent this one.
     restarts: u8,
     idleness: Idleness,
 }

@@ -38,7 +38,7 @@ pub struct DecodingPlan {
     pub settings: Settings,
 }
 
-/// What decoding has made of a key or a value.
+/// The result of decoding a key or a value.
 #[derive(Debug, Default)]
 pub struct Text {
     /// `None` if the bytes stay.

@@ -53,7 +53,7 @@ pub struct Key {
     doubts: Doubts,
 }
 
-/// What the last scan has seen of the other keys.
+/// The findings of the last scan about the other keys.
 #[derive(Default)]
 struct Doubts {
     keys: u64,

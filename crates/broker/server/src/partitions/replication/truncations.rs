@@ -74,7 +74,7 @@ async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>
 }
 
 /// Copies the producers of the records that a witness has skipped, because a returning broker takes its seed from the witness.
-/// Each replica comes with its [wanted seed](LocalReplica::take_wanted_seed).
+/// Each replica has its [wanted seed](LocalReplica::take_wanted_seed).
 pub(super) async fn seed_witness(node: Arc<Node>, leader: i32, wanted: Vec<(Arc<LocalReplica>, (i32, i64))>) {
     for (replica, (leader_epoch, offset)) in wanted {
         while replica.is_in_epoch(leader_epoch) && replica.log().history_end() == offset {

@@ -174,7 +174,7 @@ impl Source {
         let resource = ConfigResource::topic(&*topic.name);
         let own = self.image.configs.of(&resource).filter(|(name, _)| !throttles.contains(name));
         let copy = ConfigResource::copy(topic.id);
-        // An untiered topic comes back without its copies.
+        // An untiered topic is restored without its copies.
         let sources = self.image.configs.of(&copy).filter(|_| self.image.tiers.generation(topic.id).is_some());
         let own = own.chain(sources.map(|(source, _)| (ConfigResource::RESTORED_COPY_SOURCE, source)));
         let own =
