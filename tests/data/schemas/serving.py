@@ -314,6 +314,11 @@ def an_uncommitted_record_keeps_its_id(home):
 def known_ids_outlast_an_outage(home):
     with cluster_of(home / "outage", ["controller", "broker", "broker"]) as cluster:
         cluster.create_topic(TOPIC, [[2]], {"cleanup.policy": "compact"})
+        # A broker that reads the new topic before its leader is ready pauses, and would miss the id.
+        new_id(cluster[2].registry)
+        cluster[3].stop()
+        cluster.start()
+        cluster.until(lambda: cluster[3].registry.call("GET", "/subjects")[0] == 200, "the other broker follows the topic")
         number, survivor = new_id(cluster[2].registry), cluster[3].registry
         cluster[2].stop()
         for _ in ("without a leader", "without a controller"):

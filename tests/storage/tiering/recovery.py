@@ -126,7 +126,8 @@ def second_loss(cluster):
     # The objects from before the erasure return, as if it had been pending.
     folder = (cluster.store.path / history.objects(".log")[0]).parent
     history.wait_until_no_garbage()
-    saved = shutil.copytree(folder, Path(cluster.home, "saved"))
+    # The broker is about to remove the emptied folder of pieces.
+    saved = shutil.copytree(folder, Path(cluster.home, "saved"), ignore=shutil.ignore_patterns("pieces"))
     cluster.yeoul("erase", "--topic", "history", "--key", "k7", "--execute")
     secret = history.expected.pop(7)
     wait_for_backup(cluster, erasures=1)

@@ -60,7 +60,9 @@ def running_transaction(cluster):
 
 def other_store(cluster):
     """a follower with another store catches up from its leader, keeps its segments, and says why"""
-    topic, node = History(cluster, "unshared", [1, 2], ALONE).add().wait_until_only_in_tier().keep_local().add(5), cluster[2]
+    topic, node = History(cluster, "unshared", [1, 2], ALONE).add().wait_until_only_in_tier(), cluster[2]
+    cluster.until(lambda: topic.segments(node)[0] == 200, "the follower deletes its segments too")
+    topic.keep_local().add(5)
     node.stop()
     topic.add()
     cluster.until(lambda: topic.offset(LATEST_TIERED) > 300, "the tier passes the follower")
