@@ -126,7 +126,7 @@ class Upserts:
     def old_copy(self):
         """The broker repeats its leader epoch, and passes the old offsets while the lake is down."""
         topics = {"copied": {**UPSERT, **COMPACTED, "delete.retention.ms": "3600000"}, "appended": {"yeoul.table.enable": "true"}}
-        topics["erased-early"] = topics["appended"]
+        topics["erased_early"] = topics["appended"]
 
         def write(keys, number):
             producer = producer_for(self.broker)
@@ -149,8 +149,8 @@ class Upserts:
         self.broker.start()
         write("effffffg", 2)
         wait_until(lambda: len(list(read_committed(self.broker.bootstrap, "copied"))) < 9, PATIENCE_SECONDS, "compaction leaves gaps")
-        send(producer_for(self.broker), "erased-early", {"n": 3}, key="d")
-        early = erasure.erase(self.broker, "erased-early", "--key", "d")
+        send(producer_for(self.broker), "erased_early", {"n": 3}, key="d")
+        early = erasure.erase(self.broker, "erased_early", "--key", "d")
         self.lake.start()
         rows = [("a", 0), *((key, 1) for key in "bcd"), *((key, 2) for key in "effffffg")]
         self.expect("appended", "_key,n", rows)
@@ -158,7 +158,7 @@ class Upserts:
         send(producer_for(self.broker), "appended", {"n": 3}, key="d")
         erasure.wait_for_table(self.broker, self.lake, erasure.erase(self.broker, "appended", "--key", "d"))
         erasure.wait_for_table(self.broker, self.lake, early)
-        for topic in ("appended", "erased-early"):
+        for topic in ("appended", "erased_early"):
             self.expect(topic, "_key,n", (row for row in rows if row[0] != "d"))
 
 
