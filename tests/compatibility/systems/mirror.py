@@ -5,11 +5,12 @@ cluster's alias as a prefix. The copy must have the same records with keys, head
 offsets of a group. The test also kills the broker with `kill -9`.
 """
 
+import contextlib
 import subprocess
 import time
 from pathlib import Path
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from tests.compatibility.systems.program import Program, write_properties
@@ -74,9 +75,13 @@ class Side:
         """Commits the end of each partition for the group."""
         reader = Consumer({"bootstrap.servers": self.broker.bootstrap, "group.id": GROUP, "enable.auto.commit": False})
         places = [TopicPartition(TOPIC, partition, len(records)) for partition, records in self.written.items()]
-        # Unlike a commit, this waits until the coordinator has loaded.
-        reader.committed(places, 60)
-        reader.commit(offsets=places, asynchronous=False)
+
+        def commits():
+            # A new coordinator refuses commits while it loads.
+            with contextlib.suppress(KafkaException):
+                return reader.commit(offsets=places, asynchronous=False)
+
+        wait_until(commits, ARRIVAL_SECONDS_MAX, f"{self.alias} accepts the commit", pause=0.2)
         reader.close()
 
     def check_copy_of(self, other):
