@@ -115,10 +115,11 @@ pub use log::{
     ReadRequest, Repair, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ColdReads, DestageMode, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, Restart, lock,
-    overhead_bytes, recover,
+    ColdReads, DestageMode, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport,
+    Restart, lock, overhead_bytes, recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};
 pub use producers::Origin;
 pub use retention::{DeletionRefusal, RetentionRules};
+pub use segment::BatchChecker;
 pub use throttle::Throttle;

@@ -1,6 +1,6 @@
 //! Reading batches from a byte slice.
 
-use super::header::{ATTRIBUTES_AT, HEADER_BYTES};
+use super::header::{ATTRIBUTES_AT, HEADER_BYTES, MAGIC_AT};
 use super::{BatchError, BatchHeader, legacy};
 
 /// Checks one complete batch: length, version, checksum, and record count.
@@ -36,6 +36,42 @@ pub fn verify(batch: &[u8]) -> Result<BatchHeader, BatchError> {
 pub(super) fn checksum(batch: &[u8]) -> u32 {
     debug_assert!(batch.len() >= HEADER_BYTES, "a batch has a header");
     crc32c::crc32c(&batch[ATTRIBUTES_AT..])
+}
+
+/// The checksum of a batch that arrives in pieces.
+#[derive(Clone, Debug)]
+pub struct Checksum {
+    stored: u32,
+    computed: u32,
+    is_legacy: bool,
+    /// The bytes that are still to come before the covered ones.
+    uncovered_bytes: usize,
+}
+
+impl Checksum {
+    /// Starts before the first byte of the batch with this header.
+    pub fn new(header: &BatchHeader) -> Checksum {
+        let is_legacy = header.is_legacy();
+        let uncovered_bytes = if is_legacy { MAGIC_AT } else { ATTRIBUTES_AT };
+        Checksum { stored: header.crc, computed: 0, is_legacy, uncovered_bytes }
+    }
+
+    /// Adds the next bytes of the batch.
+    pub fn update(&mut self, piece: &[u8]) {
+        let (uncovered, covered) = piece.split_at(piece.len().min(self.uncovered_bytes));
+        self.uncovered_bytes -= uncovered.len();
+        let append = if self.is_legacy { legacy::append_checksum } else { crc32c::crc32c_append };
+        self.computed = append(self.computed, covered);
+    }
+
+    /// Ends after the last byte of the batch.
+    ///
+    /// # Errors
+    /// [`BatchError::CorruptCrc`] if the header has another checksum.
+    pub fn verify(self) -> Result<(), BatchError> {
+        let Checksum { stored, computed, .. } = self;
+        if stored == computed { Ok(()) } else { Err(BatchError::CorruptCrc { stored, computed }) }
+    }
 }
 
 /// Iterates over the batches in a slice and their headers, without copying and without computing checksums.

@@ -89,9 +89,14 @@ fn nullable<'a>(cursor: &mut Cursor<'a>) -> Result<Option<&'a [u8]>, BatchError>
 
 /// Computes the checksum of a message.
 pub(super) fn checksum(message: &[u8]) -> u32 {
-    let mut crc = flate2::Crc::new();
-    crc.update(&message[MAGIC_AT..]);
-    crc.sum()
+    append_checksum(0, &message[MAGIC_AT..])
+}
+
+/// Continues a CRC-32 with further bytes.
+pub(super) fn append_checksum(crc: u32, bytes: &[u8]) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(crc);
+    hasher.update(bytes);
+    hasher.finalize()
 }
 
 /// A parsed message.

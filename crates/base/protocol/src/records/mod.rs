@@ -30,7 +30,7 @@ mod schema_ids;
 mod stream;
 mod validate;
 
-pub use batch::{Batches, verify};
+pub use batch::{Batches, Checksum, verify};
 pub use builder::BatchBuilder;
 pub use compact::{KeptRecords, empty_batch, may_lack_deletion, records_with_ranges};
 pub use control::{ControlRecord, ControlType, EndTxn, control_batch, end_txn_marker, read_end_txn};

@@ -1,9 +1,11 @@
 //! `leader-epoch-checkpoint`: the start offset of each leader epoch of a partition (KIP-101, KIP-279).
 
 use std::fmt::Write;
+use std::ops::Range;
 use std::path::Path;
 
 use host::Disk;
+use protocol::records::{BatchHeader, NO_LEADER_EPOCH};
 
 use super::{FileError, Malformed, line_file, whole};
 
@@ -82,6 +84,19 @@ impl LeaderEpochs {
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         let after = self.starts.partition_point(|entry| entry.start_offset <= offset);
         after.checked_sub(1).map(|at| self.starts[at].epoch)
+    }
+
+    /// Returns the epochs of the records at these offsets.
+    pub(crate) fn within(&self, offsets: &Range<i64>) -> LeaderEpochs {
+        let first = self.starts.partition_point(|entry| entry.start_offset <= offsets.start).saturating_sub(1);
+        let starts = self.starts[first..].iter().take_while(|entry| entry.start_offset < offsets.end);
+        LeaderEpochs { starts: starts.copied().collect(), last_deleted: None }
+    }
+
+    /// Returns whether a batch has another epoch than the listed one. Old formats have none, and the list forgets deleted records.
+    pub(crate) fn contradict(&self, batch: &BatchHeader) -> bool {
+        let stored = batch.partition_leader_epoch;
+        stored != NO_LEADER_EPOCH && self.epoch_at(batch.last_offset()).is_some_and(|listed| listed != stored)
     }
 
     /// Returns the largest epoch that is not above `epoch`, and its end offset, exclusive (OffsetForLeaderEpoch). Returns `None` if `epoch`

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
-use crate::segment::{Segment, SegmentRange};
+use crate::segment::{BatchChecker, Segment, SegmentRange};
 use crate::tail::Tail;
 use crate::{ReadError, StorageError};
 
@@ -120,9 +120,9 @@ impl Log {
             let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit);
             if let Some(range) = range.inspect_err(|error| self.suspect_after(error, &current))? {
                 let SegmentRange { position, len, base_offset, end_offset } = range;
-                if current.is_read_again(position) {
-                    self.context.suspects.add_repeated(self, &current, position..position + len as u64);
-                }
+                let offsets = base_offset..end_offset;
+                let epochs = self.epochs.read().within(&offsets);
+                let check = self.context.suspects.watch(self, &current, BatchChecker::new(len, offsets, epochs));
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
                 let may_have_empty_batches = current.has_empty_batches();
                 return Ok(Some(SliceData::File {
@@ -133,6 +133,7 @@ impl Log {
                     end_offset,
                     may_have_empty_batches,
                     cold_reads,
+                    check,
                 }));
             }
             if current.locate(request.offset, current.size())?.is_some() {

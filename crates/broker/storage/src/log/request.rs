@@ -115,6 +115,8 @@ pub enum SliceData {
         may_have_empty_batches: bool,
         /// For reads that bypass the page cache, so that they do not slow down producers.
         cold_reads: Arc<ColdReads>,
+        /// All bytes of the range must pass this check before a reader gets the last one.
+        check: Box<crate::ReadCheck>,
     },
 }
 

@@ -58,6 +58,7 @@ pub(crate) use pace::Pace;
 pub use report::RecoveryReport;
 pub(crate) use space_limits::SpaceLimits;
 pub use space_limits::overhead_bytes;
+pub use suspects::ReadCheck;
 pub use truncate::Restart;
 pub use usage::LogDirUsage;
 

@@ -16,9 +16,6 @@ const STEP_BYTES: u64 = 4 << 20;
 /// After a failed read, a scan continues about this far behind it.
 const UNREADABLE_BYTES: usize = 1 << 20;
 
-/// The positions of the last reads of a log file, from the newest on.
-pub(super) type RecentReads = [u64; 16];
-
 /// The damaged or missing batches between two valid ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Hole {
@@ -216,15 +213,6 @@ impl Segment {
             position += bytes.len() as u64;
         }
         Ok(())
-    }
-
-    /// Notes a read. Returns whether it is at least the third recent one at this position.
-    pub(crate) fn is_read_again(&self, position: u64) -> bool {
-        let mut state = self.state.write();
-        let reads = state.recent_reads.get_or_insert_with(|| Box::new([u64::MAX; _]));
-        reads.rotate_right(1);
-        reads[0] = position;
-        reads.iter().filter(|read| **read == position).count() >= 3
     }
 
     /// Fails if the first batch is in a hole.

@@ -7,6 +7,7 @@
 //! Readers hold a lock only briefly, and never during disk I/O.
 
 mod aborted;
+mod checker;
 mod file_state;
 mod holes;
 mod index;
@@ -33,6 +34,7 @@ use protocol::records::{BatchError, BatchHeader};
 use thiserror::Error;
 
 pub(crate) use aborted::Trust;
+pub use checker::BatchChecker;
 pub(crate) use file_state::FileState;
 pub(crate) use holes::{Findings, Hole, HoleScan};
 pub(crate) use markers::{MarkerScan, OpenTransactions};
@@ -179,7 +181,6 @@ struct State {
     /// Whether a batch outside of `unchecked` has no records.
     has_empty_batches: bool,
     findings: Option<Arc<Findings>>,
-    recent_reads: Option<Box<holes::RecentReads>>,
 }
 
 impl State {
@@ -200,7 +201,6 @@ impl State {
             unchecked: Unchecked::below(size),
             has_empty_batches: false,
             findings: None,
-            recent_reads: None,
         }
     }
 

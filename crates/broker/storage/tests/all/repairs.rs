@@ -77,7 +77,6 @@ impl Replica {
     }
 
     fn scan_suspects(&self) -> Vec<(i64, i64)> {
-        self.dir.check_repeated_reads(u64::MAX);
         std::iter::from_fn(|| self.dir.next_suspect()).for_each(finish);
         self.holes()
     }

@@ -40,10 +40,6 @@ impl Scrubber {
     async fn check_suspects(&self, dir: &Arc<LogDir>) {
         loop {
             sleep(POLL).await;
-            if dir.has_repeated_reads() {
-                let (dir, bytes) = (Arc::clone(dir), BACKGROUND_BYTES_PER_SECOND * POLL.as_millis() as u64 / 1_000);
-                let _ = spawn_blocking(move || dir.check_repeated_reads(bytes)).await;
-            }
             for scan in Vec::from_iter(std::iter::from_fn(|| dir.next_suspect())) {
                 self.check(&Arc::clone(scan.log()), vec![scan], URGENT_BYTES_PER_SECOND, drop).await;
             }

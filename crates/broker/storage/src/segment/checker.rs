@@ -1,0 +1,91 @@
+//! Verifies stored batches that arrive in pieces of any size (pure).
+//!
+//! The CRC of a batch covers neither its length, nor its base offset, nor its leader epoch. So the checker compares them with what the
+//! log knows.
+
+use std::ops::Range;
+
+use protocol::records::{BatchError, BatchHeader, Checksum, HEADER_BYTES};
+
+use super::neighbors::check_within;
+use crate::files::leader_epochs::LeaderEpochs;
+
+const WRONG_EPOCH: BatchError =
+    BatchError::InvalidRecord("the leader epoch of the batch does not match the leader epochs of the log");
+const WRONG_LENGTH: BatchError =
+    BatchError::InvalidRecord("the length of the batch does not match the adjacent batches");
+
+/// Checks consecutive batches: each CRC matches, the offsets rise, and each leader epoch is the listed one, so that epochs never fall.
+///
+/// Compaction leaves gaps, so only the next batch reveals a raised offset. Trust no batch before the last piece has passed.
+#[derive(Clone, Debug)]
+pub struct BatchChecker {
+    /// The offsets that later batches can have.
+    offsets: Range<i64>,
+    epochs: LeaderEpochs,
+    /// The bytes of the batches whose header has not passed yet.
+    later_bytes: usize,
+    /// The start of a header, if a piece has ended there.
+    header: Vec<u8>,
+    body: Option<Body>,
+}
+
+/// A batch whose header has passed.
+#[derive(Clone, Debug)]
+struct Body {
+    missing_bytes: usize,
+    checksum: Checksum,
+}
+
+impl BatchChecker {
+    /// Expects whole batches of `len` bytes in all, within `offsets`. A batch before the first of the `epochs` can have any epoch.
+    pub fn new(len: usize, offsets: Range<i64>, epochs: LeaderEpochs) -> BatchChecker {
+        BatchChecker { offsets, epochs, later_bytes: len, header: Vec::new(), body: None }
+    }
+
+    /// Checks the next bytes. When all expected bytes have passed, all batches are whole and valid.
+    ///
+    /// # Errors
+    /// What is wrong with a batch. The checker is of no further use then.
+    pub fn feed(&mut self, mut piece: &[u8]) -> Result<(), BatchError> {
+        while !piece.is_empty() {
+            piece = match self.body.take() {
+                Some(body) => self.feed_body(body, piece)?,
+                None => self.feed_header(piece)?,
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns the rest of the piece.
+    fn feed_header<'a>(&mut self, piece: &'a [u8]) -> Result<&'a [u8], BatchError> {
+        let carried = self.header.len();
+        self.header.extend_from_slice(&piece[..piece.len().min(HEADER_BYTES - carried)]);
+        let header = match BatchHeader::parse(&self.header) {
+            Err(BatchError::Short { .. }) if self.header.len() < self.later_bytes => return Ok(&[]),
+            header => header?,
+        };
+        self.later_bytes = self.later_bytes.checked_sub(header.size_in_bytes()).ok_or(WRONG_LENGTH)?;
+        check_within(&header, self.offsets.clone())?;
+        self.offsets.start = header.next_offset();
+        if self.epochs.contradict(&header) {
+            return Err(WRONG_EPOCH);
+        }
+        let mut checksum = Checksum::new(&header);
+        checksum.update(&self.header[..carried]);
+        self.header.clear();
+        self.feed_body(Body { missing_bytes: header.size_in_bytes() - carried, checksum }, piece)
+    }
+
+    /// Returns the rest of the piece.
+    fn feed_body<'a>(&mut self, mut body: Body, piece: &'a [u8]) -> Result<&'a [u8], BatchError> {
+        let (own, rest) = piece.split_at(piece.len().min(body.missing_bytes));
+        body.checksum.update(own);
+        body.missing_bytes -= own.len();
+        match body.missing_bytes {
+            0 => body.checksum.verify()?,
+            _ => self.body = Some(body),
+        }
+        Ok(rest)
+    }
+}
