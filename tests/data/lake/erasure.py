@@ -158,6 +158,30 @@ class Erasures:
         progress = json.loads(self.lake.complete("t-new")["snapshots"][-1]["summary"]["yeoul.progress"])
         same((progress["partitions"]["0"]["offset"], progress["skipped-offsets"], self.copies("t-new")), (1, 0, set()))
 
+    def lost_rows(self, topic="t-lost"):
+        create_topic(self.broker, topic)
+        send(self.producer, topic, {"text": "first"}, key="a")
+        self.lake.complete(topic)
+        self.broker.stop()
+        data = next(self.broker.home.rglob(f"{topic}-0")).parent
+        with tempfile.TemporaryDirectory() as backup:
+            shutil.copytree(data, backup, dirs_exist_ok=True)
+            # The lost record gets a later epoch than the erasure.
+            for _ in range(2):
+                self.broker.restart()
+                send(producer_for(self.broker), topic, {"text": SECRET}, key="erased")
+                self.lake.complete(topic)
+                self.broker.stop()
+            self.lake.kill()
+            shutil.rmtree(data)
+            shutil.copytree(backup, data)
+        self.broker.restart()
+        self.admin(*DISABLE, topic)
+        erasure = erase(self.broker, topic, "--key", "erased", code=3)
+        self.lake.start()
+        wait_for_table(self.broker, self.lake, erasure)
+        same((self.copies(topic), self.lake.pyiceberg(topic).scan().to_arrow()["text"].to_pylist()), (set(), ["first"]))
+
     def without_setting(self):
         """Neither a setting nor the group `yeoul-lake` shows these tables."""
         self.lake.kill()
@@ -179,7 +203,6 @@ class Erasures:
     def other_location(self, topic="t-elsewhere"):
         kept = self.fill(topic)
         self.lake.kill()
-        preview = yeoul("erase", "--bootstrap-server", self.broker.bootstrap, "--topic", topic, "--key", "erased")
         erasure = self.erase(topic)
         with Lake(self.broker, "--topics", topic, *NO_GRACE, location=f"{self.lake.location} stray") as stray:
             stray.complete(topic)
@@ -188,7 +211,6 @@ class Erasures:
             table = receipt_of(self.broker, erasure)[1]
         self.lake.start()
         check(table["state"] == "pending" and f"for `{self.lake.location}`." in table["obstacle"], table)
-        check("--key can miss" in preview, preview)
         self.verify(topic, erasure, kept)
 
         skipped, other = (erase(self.broker, topic, "--key", key) for key in "ab")
@@ -262,5 +284,6 @@ def run(suite):
             suite.nightly_step("a lake without its volume neither fills a table nor confirms an erasure", erasures.unmounted)
             suite.nightly_step("a lake fills a deleted directory again, and confirms erasures after the operator's word", erasures.deleted_directory)
             suite.step("a drop beside the lake deletes one table, and completes its erasure", erasures.dropping, "t-dropped")
+            suite.nightly_step("a disabled table loses the rows that a start from old files has lost", erasures.lost_rows)
         if suite.failed:
             print(f"-- last lines of the lake's log:\n{lake.last_words()}", flush=True)

@@ -33,6 +33,15 @@ def spellings(cluster):
         expect_exit(run_erase(cluster, "--topic", "spelled", "--key", '{"id":7}', "--execute", "--wait"), code, words)
 
 
+def deleted_spellings(cluster):
+    """--key erases deleted records with an envelope or a schema that no readable record has"""
+    topic = Leak(cluster, "respelled").add("x", key=b'{"schema":null,"payload":"lee"}').add("x", key=b"\0\0\0\0\x63\x06lee").add(".")
+    topic.delete_records(2)
+    topic.check_stored(cluster[1])
+    expect_exit(run_erase(cluster, "--topic", topic.name, "--key", "lee", "--execute", "--wait"), 3, "is complete")
+    same((topic.copies(), list(topic.read())), ([], [2]))
+
+
 def saved_copies(cluster):
     """a receipt names skipped records and their copies, and --all-topics erases them"""
     fill(cluster, "sales", "first-buyer", "second-buyer")
@@ -76,4 +85,4 @@ def partial_view(cluster):
     check("`described`" in errors and "concealed" not in output + errors, errors)
 
 
-SCENARIOS = [spellings, saved_copies, former_dead_letters, partial_view]
+SCENARIOS = [spellings, saved_copies, former_dead_letters, partial_view, deleted_spellings]

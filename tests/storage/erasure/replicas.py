@@ -9,6 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.compatibility.clients.proxy import Proxy
+from tests.harness.batch import batch, record
 from tests.harness.checks import check, same, wait_until
 from tests.harness.erasures import CODECS, SECONDS_MAX, contains, copies, erase_json, run_erase
 from tests.harness.replica_logs import check_equal_logs, directory_of, records_in
@@ -159,6 +160,22 @@ def old_value(cluster):
     topic.check_records()
 
 
+def old_spelling(cluster):
+    """--key erases a spelling that only a follower has, which has not compacted its log"""
+    cluster[2].extra["log.cleaner.enable"] = "false"
+    cluster.replace(2, "yeoul")
+    topic = Leak(cluster, "old-spelling", [1, 2], COMPACTED | SMALL_SEGMENTS | {"delete.retention.ms": 0})
+    key = b'{"schema":null,"payload":{"id": 7}}'
+    topic.add(".").add("x", key=key)
+    topic.last_request["topic_data"][0]["partition_data"] = [{"records": batch(record(None, 0, key=key), 1)}]
+    topic.end = topic.send_last_batch() + 1
+    cluster.until(lambda: not {1, 2} & set(topic.add(".").read()), "the leader has removed the tombstone")
+    topic.check_stored(cluster[2], place=topic.name)
+    expect_exit(run_erase(cluster[1], "--topic", topic.name, "--key", '{"id":7}', "--execute", "--wait"), 3, "is complete")
+    topic.forget_secrets()
+    same((topic.copies(), topic.read(cluster[2])), ([], topic.expected))
+
+
 def damage(node, topic, offset):
     """Changes a record of the first segment."""
     path, value = directory_of(node, topic.name, 0) / f"{0:020}.log", topic.expected[offset][2]
@@ -301,4 +318,4 @@ def takeover(cluster):
 
 
 SCENARIOS = [absent_replica, three_replicas, retry, former_replica, stray, snapshot, unreadable_key]
-LONG_SCENARIOS = [pending_first, reused_offset, old_value, damaged_batch, unregistered_broker, earlier_topic]
+LONG_SCENARIOS = [pending_first, reused_offset, old_value, old_spelling, damaged_batch, unregistered_broker, earlier_topic]

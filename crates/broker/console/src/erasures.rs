@@ -153,7 +153,8 @@ fn request(cx: &Context, receipt: &Receipt) -> Markup {
         ul.effects {
             @for entry in receipt.entries.iter().take(ENTRIES_MAX) {
                 @let (partition, offset) = (entry.partition, cx.count(entry.offset));
-                @if entry.with_older_values { li { (t!(cx, "Partition {partition}, all messages of one key up to offset {offset}", partition = partition, offset = offset)) } }
+                @if entry.all_keys { li { (t!(cx, "Partition {partition}, all deleted messages up to offset {offset}", partition = partition, offset = offset)) } }
+                @else if entry.with_older_values { li { (t!(cx, "Partition {partition}, all messages of one key up to offset {offset}", partition = partition, offset = offset)) } }
                 @else { li { (t!(cx, "Partition {partition}, offset {offset}", partition = partition, offset = offset)) } }
             }
             @if receipt.entries.len() > ENTRIES_MAX { li { (t!(cx, "The download has all {count} entries.", count = cx.count(receipt.entries.len()))) } }

@@ -78,8 +78,12 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("Free blocks of file systems.", "파일 시스템의 해제된 블록."),
     (
-        "Removed records in old segments whose key has other bytes, such as an earlier schema id or envelope.",
-        "이미 제거되었지만 오래된 세그먼트에 남은 레코드 중, 스키마 ID나 엔벌로프가 달라 키의 바이트가 다른 것.",
+        "Removed records with other bytes of the key. After --key, only compacted ones with an unknown encoding under a schema, until each replica compacts.",
+        "이미 제거된 레코드 중 키의 바이트가 다른 것. --key로 삭제했다면, 컴팩션된 레코드 중 스키마 인코딩을 알 수 없는 것만 각 복제본이 컴팩션할 때까지 남습니다.",
+    ),
+    (
+        "Partition {partition}, all deleted messages up to offset {offset}",
+        "파티션 {partition}, 오프셋 {offset}까지 이미 삭제된 모든 메시지",
     ),
     (
         "Copies whose offset or leader epoch differs because of undetected disk damage.",

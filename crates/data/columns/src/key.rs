@@ -71,9 +71,22 @@ pub fn object(members: &Members) -> String {
     format!("{{{}}}", Vec::from_iter(members.iter().map(|(name, value)| format!("{name}:{value}"))).join(","))
 }
 
-/// Returns the key that stands for all table rows with this normal form in an erasure. Other erased keys name only their own bytes.
+/// Returns the key that stands for all records and rows with this normal form in an erasure. Other erased keys name only their own bytes.
 pub fn wildcard(normal: &[u8]) -> Vec<u8> {
     [b"\xffyeoul.normal.key\xff".as_slice(), normal].concat()
+}
+
+/// Returns the [`wildcard`] of a key that is a JSON object, array or string of up to 1 MiB.
+///
+/// Other bytes prove nothing without their schema, whose id can be in a header: the text `2` is also Avro's number 25.
+pub fn json_wildcard(key: &[u8]) -> Option<Vec<u8>> {
+    if key.len() > 1 << 20 {
+        return None;
+    }
+    match Reader::default().normal_key(key) {
+        Cow::Owned(normal) => Some(wildcard(&normal)),
+        Cow::Borrowed(_) => None,
+    }
 }
 
 /// Writes backslashes and all bytes except printable ASCII as `\xNN`, as DuckDB does.
@@ -176,6 +189,16 @@ mod tests {
                 selected.retain(|key| Selector::new(text).matches(key.as_bytes()));
                 assert_eq!(selected, spellings, "{text}");
             }
+        }
+    }
+
+    #[test]
+    fn only_json_has_a_wildcard_without_a_schema() {
+        for key in [r#""2""#, r#"{"schema":{"type":"int32"},"payload":2}"#] {
+            assert_eq!(json_wildcard(key.as_bytes()), Some(wildcard(b"2")), "{key}");
+        }
+        for key in ["2", "\"2", "{2", &"[".repeat(100_000)] {
+            assert_eq!(json_wildcard(key.as_bytes()), None);
         }
     }
 

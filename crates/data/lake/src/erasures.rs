@@ -273,7 +273,7 @@ impl Finisher {
             self.finished.extend((is_erased && reported.is_ok()).then_some(id));
         }
         if needs_rewrite && self.workers.get(&topic.name).is_none() {
-            Tables::open(shared, topic).await?.erase().await?;
+            Tables::open(shared, topic).await?.erase_without_reader().await?;
         }
         reported
     }

@@ -337,8 +337,10 @@ impl Worker {
             return Ok(());
         }
         // The lost rows of a key can have higher offsets than its erasure.
-        if session.tables.needs_losses() && self.reader.find_losses(&mut session.cursor).await.is_err_and(is_transient)
-        {
+        let search =
+            if session.tables.needs_losses() { self.reader.find_losses(&mut session.cursor).await } else { Ok(()) };
+        let knows_losses = search.is_ok();
+        if search.is_err_and(is_transient) {
             // A truncated log may never reach the target.
             session.target = None;
             session.erases_from = Instant::now() + SHORT_PAUSE;
@@ -346,7 +348,9 @@ impl Worker {
         }
         session.stage(settings).await?;
         self.commit(session, settings, None).await?;
-        let obstacle = match session.tables.erase().await {
+        let erased =
+            if knows_losses { session.tables.erase().await } else { session.tables.erase_without_reader().await };
+        let obstacle = match erased {
             Err(error @ LakeError::Damaged(_)) => {
                 session.erases_from = retry_time(began);
                 Some(error.to_string())

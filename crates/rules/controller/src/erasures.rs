@@ -60,7 +60,7 @@ fn accept(
     let dead_letter_topics = crate::copies::remaining_copies(image, request);
     let request = &EraseRecordsRequest { dead_letter_topics, ..request.clone() };
     check_nodes(image, context.config)?;
-    room::check_erasure(image, requester, request.entries.len())?;
+    room::check_erasure(image, requester, request)?;
     let reply = acceptance(context, request);
     if request.validate_only {
         return Ok(Decision::unchanged(reply));

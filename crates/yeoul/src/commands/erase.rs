@@ -197,7 +197,7 @@ async fn erase(args: &EraseArgs, client: &mut Client, offsets: Offsets) -> Resul
 
     let (is_text, flags) = (args.form.output == Output::Text, client.flags.clone());
     let show = |line: &str| if is_text { print(line) } else { Ok(()) };
-    notices.extend(selections.iter().flat_map(|selection| text::notices(selection, &readers, args.is_by_key())));
+    notices.extend(selections.iter().flat_map(|selection| text::notices(selection, &readers)));
     // The output of --execute often ends in a ticket or a log, which must not become a new copy.
     let (records, table) = text::selected(&selections, !args.execute);
     show(&text::preview(records, &table, &notices))?;

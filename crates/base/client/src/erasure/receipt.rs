@@ -4,13 +4,13 @@ use std::fmt;
 
 use chrono::{DateTime, SecondsFormat};
 use protocol::messages::{DescribedErasure, ErasureEntry, ErasurePlace};
-use protocol::records::UNSEEN;
+use protocol::records::{ALL_KEYS, UNSEEN};
 use serde::{Serialize, Serializer};
 
 const NOT_COVERED: [&str; 6] = [
     "Backups and snapshots of disks, directories that were removed from log.dirs, and old versions in an object store.",
     "Free blocks of file systems.",
-    "Removed records in old segments whose key has other bytes, such as an earlier schema id or envelope.",
+    "Removed records with other bytes of the key. After --key, only compacted ones with an unknown encoding under a schema, until each replica compacts.",
     "Copies whose offset or leader epoch differs because of undetected disk damage.",
     "Copies that consumers have made, also in other topics such as dead letter topics. Readers without committed offsets are unknown.",
     "Offsets, batch timestamps and producer ids, which remain in the log.",
@@ -98,6 +98,9 @@ pub struct ReceiptEntry {
     pub timestamp: Option<i64>,
     /// Whether the entry covers all earlier records of its key.
     pub with_older_values: bool,
+    /// Whether the entry covers the deleted records of all keys up to this offset.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub all_keys: bool,
 }
 
 /// The state of an erasure on a node, in the tier or in the table.
@@ -154,7 +157,13 @@ impl Receipt {
 
 fn entry(&ErasureEntry { partition, offset, timestamp, key_hash, .. }: &ErasureEntry) -> ReceiptEntry {
     let timestamp = (timestamp != UNSEEN).then_some(timestamp);
-    ReceiptEntry { partition, offset, timestamp, with_older_values: !key_hash.is_zero() }
+    ReceiptEntry {
+        partition,
+        offset,
+        timestamp,
+        with_older_values: !key_hash.is_zero(),
+        all_keys: key_hash == ALL_KEYS,
+    }
 }
 
 fn place(place: &ErasurePlace, flags: &str) -> Place {

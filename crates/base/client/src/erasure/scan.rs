@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::fetch_response::PartitionData;
-use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::messages::{ErasureEntry, FetchRequest, FetchResponse};
 use protocol::records::{BatchError, BatchHeader, Batches, NO_TIMESTAMP, Record, records, verify};
 use protocol::{ErrorCode, Records};
 
@@ -48,6 +48,8 @@ pub struct Scan {
     /// The last stable offset. The scan uses `read_committed` below it, because only that level says which records are aborted.
     stable_end: i64,
     records_read: i64,
+    /// Whether a whole batch is missing. An erasure keeps each header, so this is a sign of compaction.
+    lacks_batch: bool,
 }
 
 impl Scan {
@@ -64,7 +66,15 @@ impl Scan {
                 _ => Ok(()),
             })?;
         }
-        Ok(Scan { partition, offsets, wanted, position: Some(start), stable_end: i64::MAX, records_read: 0 })
+        Ok(Scan {
+            partition,
+            offsets,
+            wanted,
+            position: Some(start),
+            stable_end: i64::MAX,
+            records_read: 0,
+            lacks_batch: false,
+        })
     }
 
     /// Returns the number of offsets after the position.
@@ -145,6 +155,7 @@ impl Scan {
                     selection.add(partition, header.partition_leader_epoch, &record, kind)?;
                 }
             }
+            self.lacks_batch |= header.base_offset > next;
             next = next.max(header.next_offset());
         }
         Ok(next)
@@ -186,14 +197,17 @@ impl Scan {
             Wanted::Key { encodings, leader_epoch } => {
                 // The topic may have been compacted in the past. Without these signs, a gap is only an earlier erasure.
                 let has_key = selection.records.last().is_some_and(|last| last.entry.partition == partition);
-                let gaps_matter = selection.is_compacted || selection.has_table || has_key;
+                let gaps_matter = selection.is_compacted || selection.has_table || has_key || self.lacks_batch;
                 let unseen_end = if gaps_matter && self.records_read < end.saturating_sub(start) { end } else { start };
                 // The table can have rows of an earlier topic, or rows that the log has lost. Any entry covers them.
                 let unseen_end = unseen_end.max(selection.has_table.into());
+                let scanned = ErasureEntry { partition, leader_epoch: *leader_epoch, ..Default::default() };
                 if unseen_end > 0 {
-                    encodings
-                        .iter()
-                        .for_each(|key| selection.add_unseen(partition, unseen_end - 1, *leader_epoch, key));
+                    let bounds = ErasureEntry { offset: unseen_end - 1, scanned_end: end, ..scanned };
+                    encodings.iter().for_each(|key| selection.add_unseen(&bounds, Some(key)));
+                }
+                if start > 0 {
+                    selection.add_unseen(&ErasureEntry { offset: start - 1, ..scanned }, None);
                 }
             }
         }

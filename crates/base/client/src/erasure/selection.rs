@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use protocol::Uuid;
 use protocol::messages::{EraseRecordsRequest, ErasureEntry};
-use protocol::records::{NO_LEADER_EPOCH, Record, UNSEEN, key_hash};
+use protocol::records::{ALL_KEYS, NO_LEADER_EPOCH, Record, UNSEEN, key_hash};
 use thiserror::Error;
 
 use super::{Readers, Wanted};
@@ -58,7 +58,7 @@ pub enum Kind {
     NotInLog,
     /// The leader has another record at this offset, which stays, or its log ends before. The table can still have the wanted record.
     Replaced,
-    /// No single record: the entry covers a key in offsets that the leader no longer has.
+    /// No single record: the entry covers a key, or all keys, in offsets that the leader no longer has.
     Unseen,
 }
 
@@ -182,8 +182,11 @@ impl Selection {
         });
     }
 
-    pub(super) fn add_unseen(&mut self, partition: i32, offset: i64, leader_epoch: i32, key: &[u8]) {
-        let entry = ErasureEntry { partition, offset, leader_epoch, timestamp: UNSEEN, ..self.hashes(Some(key)) };
+    /// Covers a key within the partition, the offsets and the epoch of `bounds`. `None` stands for all keys.
+    pub(super) fn add_unseen(&mut self, bounds: &ErasureEntry, key: Option<&[u8]>) {
+        let ErasureEntry { key_hash, table_key_hash, .. } = self.hashes(key);
+        let key_hash = if key.is_some() { key_hash } else { ALL_KEYS };
+        let entry = ErasureEntry { timestamp: UNSEEN, key_hash, table_key_hash, ..*bounds };
         self.records.push(Selected { entry, kind: Kind::Unseen, excerpt: None });
     }
 

@@ -145,14 +145,17 @@ fn an_offset_without_a_record_needs_a_timestamp_and_is_requested_once() {
 fn a_key_also_covers_the_offsets_that_the_leader_no_longer_has() {
     assert_eq!(
         found(select_in(10..13, topic(false, false), key("a"))),
-        [(10, Committed, false), (11, Aborted, false), (9, Unseen, true)]
+        [(10, Committed, false), (11, Aborted, false), (9, Unseen, true), (9, Unseen, true)]
     );
-    assert_eq!(found(select(topic(true, false), key("b"))), [(16, Tombstone, true), (18, Unseen, true)]);
+    assert_eq!(
+        found(select(topic(true, false), key("b"))),
+        [(16, Tombstone, true), (18, Unseen, true), (9, Unseen, true)]
+    );
     assert_eq!(found(select_in(0..0, topic(true, false), key("a"))), []);
     // A table can have rows that the empty log has lost.
     assert_eq!(found(select_in(0..0, topic(true, true), key("a"))), [(0, Unseen, true)]);
     // This is the key of a commit marker.
-    assert_eq!(found(select(topic(false, false), key("\0\0\0\x01"))), [(9, Unseen, true)]);
+    assert_eq!(found(select(topic(false, false), key("\0\0\0\x01"))), [(9, Unseen, true); 2]);
 }
 
 #[test]
@@ -241,4 +244,24 @@ fn a_row_beyond_the_end_of_the_log_gets_an_entry_that_matches_no_future_record()
     let erased = protocol::records::ErasedRecords::new(selection.topic_id, [&selection.records[0].entry]);
     assert!(!erased.contains(19, Some(0), TIME, None));
     assert_eq!(found(select(selection, wanted)), [(19, Replaced, true)]);
+}
+
+#[test]
+fn a_key_covers_each_deleted_record_but_no_readable_record_and_no_row_of_another_key() {
+    let selection = select(topic(true, true), key("absent")).unwrap();
+    let erased =
+        protocol::records::ErasedRecords::new(selection.topic_id, selection.records.iter().map(|it| &it.entry));
+    let changes = |batch: &[u8]| erased.erase(batch, 1 << 20).unwrap().is_some();
+    let mut deleted = batch(9, None, "any spelling", Some("v")).to_vec();
+    assert!(changes(&deleted));
+    assert!(!changes(&marker(9, true)));
+    assert!(!log().iter().any(|batch| changes(batch)));
+    assert!(!erased.contains(9, Some(3), TIME, Some(b"any spelling")));
+    protocol::records::set_base_offset_and_epoch(&mut deleted, 9, 5);
+    assert!(!changes(&deleted), "a later epoch has reused the offset");
+}
+
+#[test]
+fn a_missing_batch_shows_that_a_topic_was_compacted_earlier() {
+    assert_eq!(found(select_in(0..19, topic(false, false), key("absent"))), [(18, Unseen, true)]);
 }

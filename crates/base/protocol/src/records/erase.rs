@@ -14,6 +14,12 @@ use crate::messages::ErasureEntry;
 /// The timestamp of an entry for the records of a key that the leader no longer has. Followers and tables can still have them.
 pub const UNSEEN: i64 = i64::MIN;
 
+/// The key hash of an entry for the records below the log start offset, whose keys no client can read. Tables keep their rows.
+pub const ALL_KEYS: Uuid = Uuid([0xfe; 16]);
+
+/// Returns the key that stands for all spellings of this key in an [`UNSEEN`] entry, if it has several.
+type Wildcard = fn(&[u8]) -> Option<Vec<u8>>;
+
 /// Returns the first 128 bits of the SHA-256 of the topic id and the key.
 pub fn key_hash(topic_id: Uuid, key: &[u8]) -> Uuid {
     let hash = Sha256::new().chain_update(topic_id.0).chain_update(key).finalize();
@@ -24,7 +30,7 @@ pub fn key_hash(topic_id: Uuid, key: &[u8]) -> Uuid {
 ///
 /// An entry without a key hash names the record with its offset, timestamp and leader epoch, where -1 stands for any epoch. An entry with
 /// a hash names all records of that key up to its offset and epoch. So no entry hits a record that reuses an offset after an unclean election.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub struct ErasedRecords {
     topic_id: Uuid,
     /// Offset, timestamp and leader epoch, sorted. A tree would need twice the memory.
@@ -33,6 +39,9 @@ pub struct ErasedRecords {
     keys: Vec<(Uuid, i64, i32)>,
     /// The offset after the last one in `keys`.
     keys_end: i64,
+    /// The offset after the last one of an [`UNSEEN`] entry.
+    unseen_end: i64,
+    wildcard: Option<Wildcard>,
 }
 
 impl ErasedRecords {
@@ -57,7 +66,16 @@ impl ErasedRecords {
         partitions
     }
 
+    /// Lets [`erase`](Self::erase) also remove the records whose key has an erased wildcard.
+    #[must_use]
+    pub fn with_wildcard(self, wildcard: Wildcard) -> ErasedRecords {
+        ErasedRecords { wildcard: Some(wildcard), ..self }
+    }
+
     fn add(&mut self, entry: &ErasureEntry) {
+        if entry.timestamp == UNSEEN {
+            self.unseen_end = self.unseen_end.max(entry.offset.saturating_add(1));
+        }
         if entry.key_hash.is_zero() {
             self.records.push((entry.offset, entry.timestamp, entry.leader_epoch));
         } else {
@@ -86,15 +104,24 @@ impl ErasedRecords {
 
     /// Returns whether a record is erased. `leader_epoch` is that of its batch, or `None` for a row of a table, which matches any epoch.
     pub fn contains(&self, offset: i64, leader_epoch: Option<i32>, timestamp: i64, key: Option<&[u8]>) -> bool {
-        let is_erased_key = |key| {
-            let hash = key_hash(self.topic_id, key);
-            let mut later = sorted_from(&self.keys, (hash, offset, i32::MIN)).take_while(|(other, ..)| *other == hash);
-            later.any(|(.., last_epoch)| leader_epoch <= Some(*last_epoch))
-        };
+        let is_erased_key = |key| self.has_hash(key_hash(self.topic_id, key), offset, leader_epoch);
         let mut named = sorted_from(&self.records, (offset, timestamp, i32::MIN))
             .take_while(|it| **it <= (offset, timestamp, i32::MAX));
         named.any(|(.., epoch)| *epoch == NO_LEADER_EPOCH || leader_epoch.is_none_or(|own| own == *epoch))
             || (offset < self.keys_end && key.is_some_and(is_erased_key))
+    }
+
+    fn has_hash(&self, hash: Uuid, offset: i64, leader_epoch: Option<i32>) -> bool {
+        let mut later = sorted_from(&self.keys, (hash, offset, i32::MIN)).take_while(|(other, ..)| *other == hash);
+        later.any(|(.., last_epoch)| leader_epoch <= Some(*last_epoch))
+    }
+
+    /// Returns whether a record can have an erased key in a spelling that the selection has not seen.
+    fn contains_unseen(&self, offset: i64, leader_epoch: Option<i32>, key: Option<&[u8]>) -> bool {
+        let Some(key) = key.filter(|_| offset < self.unseen_end) else { return false };
+        let is_erased = |hash| self.has_hash(hash, offset, leader_epoch);
+        let wildcard = || self.wildcard.and_then(|wildcard| wildcard(key));
+        is_erased(ALL_KEYS) || wildcard().is_some_and(|it| is_erased(key_hash(self.topic_id, &it)))
     }
 
     /// Returns one whole batch without its erased records, or `None` if it has none. Never changes a transaction marker. A message of
@@ -130,7 +157,9 @@ impl ErasedRecords {
             let (place, record) = placed?;
             let offset = header.base_offset.wrapping_add(record.offset_delta.into());
             let timestamp = header.timestamp_of(&record);
-            let matches = |epoch| self.contains(offset, epoch, timestamp, record.key);
+            let matches = |epoch| {
+                self.contains(offset, epoch, timestamp, record.key) || self.contains_unseen(offset, epoch, record.key)
+            };
             if !(matches(stored_epoch) || (true_epoch != stored_epoch && matches(true_epoch))) {
                 kept.add(place, timestamp);
             }

@@ -35,7 +35,7 @@ pub use builder::BatchBuilder;
 pub use compact::{KeptRecords, empty_batch, may_lack_deletion, records_with_ranges};
 pub use control::{ControlRecord, ControlType, EndTxn, control_batch, end_txn_marker, read_end_txn};
 pub use edit::{set_base_offset_and_epoch, set_max_timestamp};
-pub use erase::{ErasedRecords, UNSEEN, key_hash};
+pub use erase::{ALL_KEYS, ErasedRecords, UNSEEN, key_hash};
 pub use error::BatchError;
 pub use header::{BATCH_OVERHEAD, BatchHeader, HEADER_BYTES, LENGTH_END, MAGIC, TimestampType};
 pub use legacy::legacy_checksums;

@@ -15,8 +15,8 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use metadata::Image;
 use protocol::Uuid;
-use protocol::messages::{ConfirmErasureRequest, ErasureRecord};
-use protocol::records::ErasedRecords;
+use protocol::messages::{ConfirmErasureRequest, ErasureEntry, ErasureRecord};
+use protocol::records::{ALL_KEYS, ErasedRecords};
 use storage::{ErasedTopic, ErasureError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -65,7 +65,13 @@ impl Erasures {
         let topics = BTreeMap::from_iter(requested.into_iter().map(|(id, requests)| {
             let is_same = |known: &&Topic| known.requests.iter().map(Arc::as_ptr).eq(requests.iter().map(Arc::as_ptr));
             let known = before.get(&id).filter(is_same).map(|known| Arc::clone(&known.erased));
-            (id, Topic { erased: known.unwrap_or_else(|| ErasedTopic::new(records_of(id, &requests))), requests })
+            (
+                id,
+                Topic {
+                    erased: known.unwrap_or_else(|| ErasedTopic::new(records_of(id, entries_of(&requests)))),
+                    requests,
+                },
+            )
         }));
         for opened in directories.opened() {
             opened.dir.set_erased(topics.iter().map(|(id, topic)| (*id, Arc::clone(&topic.erased))).collect());
@@ -220,8 +226,13 @@ impl Topic {
     }
 }
 
-fn records_of(topic_id: Uuid, requests: &[Arc<ErasureRecord>]) -> BTreeMap<i32, ErasedRecords> {
-    ErasedRecords::by_partition(topic_id, requests.iter().flat_map(|request| &request.entries))
+fn entries_of(requests: &[Arc<ErasureRecord>]) -> impl Iterator<Item = &ErasureEntry> {
+    requests.iter().flat_map(|request| &request.entries)
+}
+
+fn records_of<'a>(topic_id: Uuid, entries: impl Iterator<Item = &'a ErasureEntry>) -> BTreeMap<i32, ErasedRecords> {
+    let partitions = ErasedRecords::by_partition(topic_id, entries).into_iter();
+    partitions.map(|(partition, erased)| (partition, erased.with_wildcard(columns::key::json_wildcard))).collect()
 }
 
 /// Executes erasures of a topic together, so that it rewrites each segment once. Blocks on disk I/O. `hidden` is `None` while reads must
@@ -232,14 +243,16 @@ fn erase(
     hidden: Option<&ErasedTopic>,
 ) -> Vec<(Uuid, Outcome)> {
     let (topic, topic_id) = (&requests[0].topic_name, requests[0].topic_id);
-    let erased = records_of(topic_id, requests);
+    let erased = records_of(topic_id, entries_of(requests));
     let obstacles =
         BTreeMap::from_iter(directories.online().flat_map(|it| it.dir.erase_in_logs(topic, topic_id, &erased)));
     if let Some(hidden) = hidden.filter(|_| obstacles.is_empty()) {
         hidden.note_removed();
     }
+    // A stray can have the only copy of records whose offsets the log has reused.
+    let of_strays = entries_of(requests).filter(|entry| entry.key_hash != ALL_KEYS);
     // A log can become a stray at any time, so the strays come later.
-    let elsewhere = LazyCell::new(|| erase_outside_logs(directories, &requests[0], &erased));
+    let elsewhere = LazyCell::new(|| erase_outside_logs(directories, &requests[0], &records_of(topic_id, of_strays)));
     let outcome =
         |request: &ErasureRecord| match request.entries.iter().find_map(|it| obstacles.get_key_value(&it.partition)) {
             Some((partition, error)) => Outcome::of(format_args!("{topic}-{partition}"), error),

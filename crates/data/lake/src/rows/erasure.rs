@@ -10,7 +10,7 @@ use parquet::errors::Result;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use protocol::Uuid;
 use protocol::messages::{ErasureEntry, ErasureRecord};
-use protocol::records::{ErasedRecords, UNSEEN, key_hash};
+use protocol::records::{ALL_KEYS, ErasedRecords, UNSEEN, key_hash};
 
 use super::Row;
 use super::rewrite::Source;
@@ -79,7 +79,7 @@ impl History {
         // The lake may not have noticed a loss yet.
         let position = progress.partitions.get(&entry.partition);
         let are_all_older = position.is_some_and(|it| (0..entry.leader_epoch).contains(&it.epoch));
-        let offset_max = if are_all_older { i64::MAX } else { entry.offset };
+        let offset_max = if are_all_older { i64::MAX } else { entry.offset.max(entry.scanned_end.saturating_sub(1)) };
         let mut histories = vec![History { offset_max, timestamp_max: i64::MAX }];
         if let Some((offset_max, timestamp_max)) = progress.losses.last(entry.partition)
             && (is_whole_key || entry.timestamp > timestamp_max)
@@ -88,6 +88,27 @@ impl History {
         }
         histories
     }
+
+    /// Returns the rows of a key that are older than its erasure, for a table whose offsets nobody has compared with the log.
+    fn by_time(request: &ErasureRecord, updated_ms: i64) -> History {
+        let timestamp_max = if updated_ms <= request.time_ms { i64::MAX } else { request.time_ms };
+        History { offset_max: i64::MAX, timestamp_max }
+    }
+}
+
+/// Repeats the keys of partition 0 in the table's further partitions, which the topic can have lost. These entries name no offset.
+fn in_further_partitions(request: &ErasureRecord, progress: &Progress) -> Vec<ErasureEntry> {
+    let last = request.entries.iter().map(|entry| entry.partition).max();
+    let further = progress.partitions.keys().chain(progress.losses.partitions()).filter(|it| Some(**it) > last);
+    let keys = Vec::from_iter(request.entries.iter().filter(|it| it.partition == 0 && it.timestamp == UNSEEN));
+    let moved = |partition, key: &ErasureEntry| ErasureEntry {
+        partition,
+        offset: -1,
+        leader_epoch: -1,
+        scanned_end: 0,
+        ..*key
+    };
+    further.flat_map(|&partition| keys.iter().map(move |key| moved(partition, key))).collect()
 }
 
 /// The stored rows that some erasures name.
@@ -101,15 +122,19 @@ pub struct ErasedRows {
 }
 
 impl ErasedRows {
-    /// Adds an erasure for a table that has this progress and profile.
-    pub fn add(&mut self, request: &ErasureRecord, progress: &Progress, profile: &Profile) {
-        for entry in &request.entries {
+    /// Adds an erasure for a table that has this progress and profile. `idle_ms` is the time of its last snapshot, if it has no reader.
+    pub fn add(&mut self, request: &ErasureRecord, progress: &Progress, profile: &Profile, idle_ms: Option<i64>) {
+        let further = in_further_partitions(request, progress);
+        for entry in request.entries.iter().chain(&further).filter(|entry| entry.key_hash != ALL_KEYS) {
             let timestamp = Some(entry.timestamp).filter(|it| *it != -1 && MILLIS.contains(it));
             let row = (entry.timestamp != UNSEEN).then_some((entry.offset, entry.partition, timestamp));
             self.named.extend(row);
+            // No reader compares a partition that the topic has lost.
+            let idle_ms = idle_ms.or((entry.offset < 0).then_some(i64::MAX));
             let unwrapped = if profile.keeps_envelopes { Uuid::ZERO } else { entry.table_key_hash };
             for hash in [entry.key_hash, unwrapped].into_iter().filter(|hash| !hash.is_zero()) {
-                for history in History::before(entry, request, progress) {
+                let by_time = idle_ms.filter(|_| entry.timestamp == UNSEEN).map(|ms| History::by_time(request, ms));
+                for history in History::before(entry, request, progress).into_iter().chain(by_time) {
                     let end = self.history_ends.entry(request.topic_id).or_default();
                     *end = history.offset_max.max(*end);
                     self.histories.entry((entry.partition, hash)).or_default().push(history);

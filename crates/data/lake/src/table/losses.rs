@@ -27,6 +27,10 @@ impl Losses {
         loss.timestamp_max = loss.timestamp_max.max(timestamp_max);
     }
 
+    pub fn partitions(&self) -> impl Iterator<Item = &i32> {
+        self.0.keys()
+    }
+
     /// Returns the last offset and the highest timestamp of a partition's lost records.
     pub fn last(&self, partition: i32) -> Option<(i64, i64)> {
         self.0.get(&partition).map(|loss| (loss.offsets.end - 1, loss.timestamp_max))

@@ -4,6 +4,7 @@
 
 use metadata::{Erasure, Image, ResourceType};
 use protocol::ErrorCode;
+use protocol::messages::EraseRecordsRequest;
 
 use super::cut;
 use crate::{RECORDS_MAX, Refusal};
@@ -59,10 +60,17 @@ impl<'a> Requester<'a> {
     }
 }
 
-pub(super) fn check_erasure(image: &Image, requester: Requester<'_>, new_entries: usize) -> Result<(), Refusal> {
+/// The room must also suffice for all requests that the sender plans, including this one.
+pub(super) fn check_erasure(
+    image: &Image,
+    requester: Requester<'_>,
+    request: &EraseRecordsRequest,
+) -> Result<(), Refusal> {
+    let new_erasures = usize::try_from(request.planned_erasures).unwrap_or(0).max(1);
+    let new_entries = usize::try_from(request.planned_entries).unwrap_or(0).max(request.entries.len());
     let erasures = requester.room_in_erasures(image, ERASURES_MAX, |_| 1);
     let entries = requester.room_in_erasures(image, ENTRIES_MAX, |erasure| erasure.request.entries.len());
-    if erasures > 0 && entries >= new_entries {
+    if erasures >= new_erasures && entries >= new_entries {
         return Ok(());
     }
     let message = format!(

@@ -542,3 +542,15 @@ fn the_broker_must_check_each_offset_that_a_future_record_can_match() {
         assert_eq!(offsets.get(&0).copied(), expected);
     }
 }
+
+#[test]
+fn the_first_request_of_a_selection_above_the_share_is_refused() {
+    let cluster = &mut cluster();
+    let refused = ErrorCode::PolicyViolation.code();
+    for (planned_erasures, planned_entries, expected) in
+        [(4500, 450_000, 0), (4501, 4501, refused), (46, 450_001, refused)]
+    {
+        let first = EraseRecordsRequest { validate_only: true, planned_erasures, planned_entries, ..request() };
+        assert_eq!(cluster.run(|context| erase_records(context, &first, tenant("User:bob"), 0)).error_code, expected);
+    }
+}

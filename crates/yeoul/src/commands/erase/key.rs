@@ -1,6 +1,6 @@
 //! A key has other bytes under each schema id and in each envelope. The scans of a topic find these *encodings*.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -48,7 +48,8 @@ pub struct Key {
     /// The subject of each decoder.
     subjects: Vec<String>,
     reader: columns::Reader,
-    decoded_ids: BTreeSet<SchemaId>,
+    /// The schemas of the readable keys, which can belong to any subject.
+    schemas: BTreeMap<SchemaId, Arc<Schema>>,
     checked_ids: BTreeSet<SchemaId>,
     doubts: Doubts,
 }
@@ -71,17 +72,20 @@ impl Key {
     pub fn of(args: &EraseArgs, registry: &Client, topic: &str) -> Option<Key> {
         let mut selector = args.key.as_deref().map(Selector::new).unwrap_or_default();
         selector.literals.extend(args.key_hex.as_deref().map(Vec::from));
+        // A broker finds the wildcard only in JSON, so a bare text needs its own entry.
+        selector.literals.extend(selector.normal_forms.iter().cloned());
+        let is_integer = selector.normal_forms.iter().any(|it| String::from_utf8_lossy(it).parse::<i64>().is_ok());
         (!selector.literals.is_empty()).then(|| Key {
             topic: topic.to_owned(),
             registry: registry.clone(),
             members: selector.normal_forms.iter().find_map(|it| members(it)).filter(|it| !it.is_empty()),
             selector,
-            is_integer: args.key.as_ref().is_some_and(|it| it.parse::<i64>().is_ok()),
+            is_integer,
             found: BTreeSet::new(),
             decoders: args.key.iter().map(|_| Decoder::new(registry.clone(), topic, Part::Key)).collect(),
             subjects: args.key.iter().map(|_| Part::Key.subject(topic)).collect(),
             reader: Default::default(),
-            decoded_ids: BTreeSet::new(),
+            schemas: BTreeMap::new(),
             checked_ids: BTreeSet::new(),
             doubts: Doubts::default(),
         })
@@ -98,16 +102,17 @@ impl Key {
     }
 
     /// Returns the keys that the next scan selects.
-    pub fn begin_scan(&mut self, selection: &Selection) -> BTreeSet<Bytes> {
+    pub fn begin_scan(&mut self) -> BTreeSet<Bytes> {
         self.doubts = Doubts::default();
-        let of_table = self.selector.normal_forms.iter().filter(|_| selection.has_table).map(|it| wildcard(it));
-        let known = self.selector.literals.iter().cloned().chain(of_table);
+        let wildcards = self.selector.normal_forms.iter().map(|it| wildcard(it));
+        let known = self.selector.literals.iter().cloned().chain(wildcards);
         known.map(Bytes::from).chain(self.found.iter().cloned()).collect()
     }
 
     /// Adds the encodings under all registered schemas, because removed records can have an id that no readable record has.
     pub async fn end_scan(&mut self, selection: &Selection) {
         if selection.records.iter().any(|it| it.kind == Kind::Unseen) {
+            self.schemas.clone().iter().for_each(|(id, schema)| self.add_encoded(*id, schema));
             self.doubts.registry_error = self.add_registered().await.err();
         }
     }
@@ -152,7 +157,9 @@ impl Key {
         let is_undecoded = self.doubts.has_invalid || self.doubts.unknown > 0;
         let others = [self.has_schema_id().then_some(ONE_ID), is_undecoded.then_some(UNDECODED)];
         let unlisted = self.doubts.registry_error.as_ref().map(|why| {
-            format!("removed records with an earlier schema id can stay. Repeat the command when this is solved: {why}")
+            format!(
+                "compacted records with an earlier schema id can stay. Repeat the command when this is solved: {why}"
+            )
         });
         let all = others.into_iter().flatten().chain(similar.as_deref()).chain(unlisted.as_deref());
         all.map(|text| format!("{WARNING}in `{}`, {text}", self.topic)).collect()
@@ -220,7 +227,8 @@ impl Key {
             };
             match decoder.decode(key, headers.clone(), read).await.map_err(|error| error.0)? {
                 Decoded::Value((schema, text)) => {
-                    if let Some(wanted) = self.members.as_ref().filter(|_| self.decoded_ids.insert(frame.id)) {
+                    let is_new = self.schemas.insert(frame.id, schema.clone()).is_none();
+                    if let Some(wanted) = self.members.as_ref().filter(|_| is_new) {
                         self.selector
                             .normal_forms
                             .extend(versions(&schema, wanted).iter().map(|it| object(it).into_bytes()));

@@ -109,9 +109,12 @@ impl Client {
     /// Lets the controller check all requests before it executes one. Returns whether they will raise the feature.
     pub async fn validate(&mut self, requests: &[EraseRecordsRequest]) -> Result<bool, Failure> {
         let mut raises_feature = false;
-        for request in requests {
-            raises_feature |=
-                self.erase(&EraseRecordsRequest { validate_only: true, ..request.clone() }).await?.raised_feature;
+        let planned_erasures = i32::try_from(requests.len()).unwrap_or(i32::MAX);
+        let entries: usize = requests.iter().map(|request| request.entries.len()).sum();
+        let planned_entries = i32::try_from(entries).unwrap_or(i32::MAX);
+        for request in requests.iter().cloned() {
+            let request = EraseRecordsRequest { validate_only: true, planned_erasures, planned_entries, ..request };
+            raises_feature |= self.erase(&request).await?.raised_feature;
         }
         Ok(raises_feature)
     }

@@ -192,7 +192,7 @@ impl Reader<'_> {
     async fn read_key(&mut self, key: &mut Key) -> Result<(), Failure> {
         loop {
             let counts = key.counts();
-            let encodings = key.begin_scan(&self.selection);
+            let encodings = key.begin_scan();
             self.selection.records.clear();
             for (partition, leader_epoch) in self.epochs.clone() {
                 self.read(partition, Wanted::Key { encodings: encodings.clone(), leader_epoch }, Some(&mut *key))

@@ -104,7 +104,7 @@ pub fn searched(selections: &[Selection], omitted: Vec<String>) -> Vec<String> {
 }
 
 /// Returns what the user must know before the erasure.
-pub fn notices(selection: &Selection, readers: &Readers, is_by_key: bool) -> Vec<String> {
+pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
     let (topic, place) =
         (&selection.topic, |(partition, offset)| format!("{}-{partition} offset {offset}", selection.topic));
     let of_kind = |kind| {
@@ -139,16 +139,7 @@ pub fn notices(selection: &Selection, readers: &Readers, is_by_key: bool) -> Vec
             format!("The erasure also covers the key in offsets that the leaders of `{topic}` have removed. Old segments, followers and the table can still have them.")
         }),
         of_kind(Kind::Unseen).next().filter(|_| selection.named().next().is_none()).map(|_| {
-            format!(
-                "{WARNING}no record in the log of `{topic}` has this key, so the command cannot check its spelling. \
-                 Old segments keep a removed record whose key has an envelope or a schema id, unless you pass those bytes."
-            )
-        }),
-        (is_by_key && selection.has_table).then(|| {
-            format!(
-                "{WARNING}if `{topic}` was created again or truncated, --key can miss the table's rows from before that. \
-                 Query the table afterwards. Erase remaining rows with --offsets and --reused-offsets."
-            )
+            format!("{WARNING}no record in the log of `{topic}` has this key, so the command cannot check its spelling.")
         }),
         names(readers.behind_tombstones(selection)).map(|groups| {
             format!("{WARNING}these groups have not read a selected tombstone, and will never see that its key was deleted: {groups}.")

@@ -11,6 +11,7 @@ use protocol::messages::{
     ConfirmErasureRequest, ConfirmErasureResponse, DescribeErasuresRequest, DescribeErasuresResponse, DescribedErasure,
     EraseRecordsRequest, EraseRecordsResponse, ErasureEntry, ErasurePlace,
 };
+use protocol::records::ALL_KEYS;
 use protocol::{ErrorCode, Uuid};
 
 use crate::Broker;
@@ -283,7 +284,8 @@ fn restricted(mut erasure: DescribedErasure, access: &Access) -> DescribedErasur
     record.has_all_groups &= names == record.passed_groups.len() + record.dead_letter_topics.len();
     // With a hash, a client could test whether a guessed key was erased.
     erasure.hides_key_hashes = !access.allows(describe_erasures::KEY_HASHES, &record.topic_name);
-    for entry in record.entries.iter_mut().filter(|entry| erasure.hides_key_hashes && !entry.key_hash.is_zero()) {
+    let has_key = |entry: &ErasureEntry| ![Uuid::ZERO, ALL_KEYS].contains(&entry.key_hash);
+    for entry in record.entries.iter_mut().filter(|entry| erasure.hides_key_hashes && has_key(entry)) {
         (entry.key_hash, entry.table_key_hash) = (HIDDEN_HASH, Uuid::ZERO);
     }
     if erasure.hides_key_hashes {

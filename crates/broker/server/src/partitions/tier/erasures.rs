@@ -68,7 +68,7 @@ impl Write {
 
 pub(super) fn records_of<'a>(id: PartitionId, requests: impl Iterator<Item = &'a Arc<ErasureRecord>>) -> ErasedRecords {
     let entries = requests.filter(|request| request.topic_id == id.0).flat_map(|request| &request.entries);
-    ErasedRecords::new(id.0, entries.filter(|entry| entry.partition == id.1))
+    ErasedRecords::new(id.0, entries.filter(|entry| entry.partition == id.1)).with_wildcard(columns::key::json_wildcard)
 }
 
 /// Returns the records that a leader has already removed from the folder of a partition.

@@ -52,12 +52,22 @@ impl Tables {
 
     /// Applies the new erasures. Call it only without staged rows. The tables stay usable after the error `Damaged`.
     pub async fn erase(&mut self) -> Result<()> {
+        self.apply_erasures(None).await
+    }
+
+    /// Like [`erase`](Self::erase), if no reader has asked the leaders for lost records. Their rows can have any offset.
+    pub async fn erase_without_reader(&mut self) -> Result<()> {
+        let idle_ms = self.records.writer.table.metadata.snapshot().map_or(0, |snapshot| snapshot.timestamp_ms);
+        self.apply_erasures(Some(idle_ms)).await
+    }
+
+    async fn apply_erasures(&mut self, idle_ms: Option<i64>) -> Result<()> {
         let (all, progress) = (self.shared.erasures_of(&self.topic), self.progress());
         let new = Vec::from_iter(all.iter().filter(|erasure| !self.has_applied(erasure)).map(|it| &it.request));
         let ids = Vec::from_iter(new.iter().map(|request| request.erasure_id.to_string()));
         let rows_in = |table: &Maintained| {
             let mut erased = ErasedRows::default();
-            new.iter().for_each(|request| erased.add(request, &progress, &table.columns.profile));
+            new.iter().for_each(|request| erased.add(request, &progress, &table.columns.profile, idle_ms));
             erased
         };
         let listed: HashSet<String> = all.iter().map(|erasure| erasure.request.erasure_id.to_string()).collect();

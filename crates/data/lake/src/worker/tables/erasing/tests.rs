@@ -27,7 +27,7 @@ fn entry(offset: i64, timestamp: i64, key: Option<&[u8]>) -> ErasureEntry {
     let table_key_hash =
         key.and_then(columns::unwrapped_key).map_or(Uuid::ZERO, |key| key_hash(TOPIC_ID, key.as_bytes()));
     let key_hash = key.map(|key| key_hash(TOPIC_ID, key)).unwrap_or_default();
-    ErasureEntry { partition: 0, offset, leader_epoch: 0, timestamp, key_hash, table_key_hash }
+    ErasureEntry { partition: 0, offset, leader_epoch: 0, timestamp, key_hash, table_key_hash, scanned_end: 0 }
 }
 
 struct Lake {
@@ -254,4 +254,35 @@ async fn a_damaged_file_blocks_the_erasure_until_the_table_is_dropped() {
     drop_tables(&lake.shared.store, "t").await.unwrap();
     assert!(matches!(lake.tables.check_exist().await, Err(LakeError::Dropped)));
     assert!(lake.files().await.is_empty() && lake.purge(0).await);
+}
+
+#[tokio::test]
+async fn a_key_loses_its_rows_at_offsets_that_other_records_have_reused() {
+    let mut lake = Lake::new().await;
+    lake.commit(vec![row(4, 1, b"k", r#"{"v":"secret"}"#), row(5, 1, b"k", "{}")]).await;
+    let expected = lake.rows_without_secrets().await;
+    lake.erase(vec![ErasureEntry { scanned_end: 5, ..entry(0, UNSEEN, Some(b"k")) }]).await;
+    assert_eq!(lake.rows().await, expected);
+}
+
+#[tokio::test]
+async fn a_table_without_a_reader_loses_the_older_rows_of_a_key_at_any_offset() {
+    let mut lake = Lake::new().await;
+    lake.commit(vec![row(7, 1, b"k", r#"{"v":"secret"}"#), row(8, 1, b"other", "{}"), row(9, 101, b"k", "{}")]).await;
+    let expected = lake.rows_without_secrets().await;
+    lake.request(vec![entry(0, UNSEEN, Some(b"k"))]);
+    lake.tables.erase_without_reader().await.unwrap();
+    assert!(lake.purge(GRACE_MS).await);
+    assert_eq!(lake.rows().await, expected);
+}
+
+#[tokio::test]
+async fn a_key_loses_its_rows_in_a_partition_that_the_topic_no_longer_has() {
+    let mut lake = Lake::new().await;
+    lake.commit(vec![Row { partition: 1, ..row(0, 1, b"k", "{}") }]).await;
+    let mut progress = lake.tables.progress();
+    progress.lose(1, 0..1);
+    lake.tables.commit(&progress, &Settings::default()).await.unwrap();
+    lake.erase(vec![entry(0, UNSEEN, Some(b"k"))]).await;
+    assert!(lake.rows().await.is_empty());
 }
