@@ -12,7 +12,7 @@
 //!   ├─ small appends ──> journal (ring buffer on disk, direct write) ──> durable: the broker sends the response
 //!   │                      │
 //!   │                      └─ after about 1 MiB, after some time, or when the journal needs space
-//!   │                         ──> segment file (large direct writes) ──> flush ──> recovery point advances ──> journal space is free
+//!   │                         ──> segment file (page cache) ──> flush ──> recovery point advances ──> journal space is free
 //!   │
 //!   └─ large appends ──> segment file ──> flush ──> durable: the broker sends the response
 //! ```
@@ -26,9 +26,9 @@
 //! 4. The destage thread copies batches from the tail to their segment if only the journal has them. Only a start reads the journal.
 //! 5. A [checkpoint](LogDir::checkpoint) flushes the segments, stores the [recovery points](Log::recovery_point), and frees the journal.
 //!    After a crash, [`LogDir::open`] verifies the batches above the recovery points, and replays the journal.
-//! 6. A flushed batch leaves the tail when all [active readers](Log::note_reader) have passed it, unless the tails are small. It also
-//!    leaves when all tails together exceed `yeoul.tail.bytes.max`. A checkpoint always evicts the batches of followers without consumers,
-//!    and those of quiet logs if there are hundreds.
+//! 6. A flushed batch leaves the tail when the directory has received `yeoul.tail.bytes.max` newer bytes (`log_dir::budget`). A checkpoint
+//!    always evicts the batches of followers without consumers, and those of quiet logs if there are hundreds. The pages of the segment
+//!    stay in the page cache until the kernel needs the memory.
 //!
 //! `log::offsets` defines the offset that each step advances, and their order.
 //!
@@ -115,8 +115,8 @@ pub use log::{
     ReadRequest, Repair, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ColdReads, DestageMode, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport,
-    Restart, lock, overhead_bytes, recover,
+    ColdReads, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport, Restart, lock,
+    overhead_bytes, recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};
 pub use producers::Origin;

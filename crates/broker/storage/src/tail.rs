@@ -1,14 +1,8 @@
 //! The newest batches of a log in memory. Some of the oldest are already in a segment; the rest are not.
 
-mod block;
-mod readers;
-
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-
-pub(crate) use block::{Overflow, block_of};
-pub(crate) use readers::Readers;
 
 /// A short tail grows by this many batches. Doubling would waste much memory in a broker with thousands of quiet logs.
 const GROWTH_BATCHES: usize = 4;
@@ -24,12 +18,14 @@ pub(crate) struct TailBatch {
     pub(crate) max_timestamp: i64,
     /// Whether a new segment starts with this batch.
     pub(crate) rolls: bool,
+    /// The bytes that the log directory had received before this batch. [`Tail::push`] sets it.
+    pub(crate) arrival: u64,
     pub(crate) bytes: Bytes,
 }
 
 impl TailBatch {
     /// Returns the memory used by the batch, in bytes.
-    fn cost(&self) -> usize {
+    pub(crate) fn cost(&self) -> usize {
         self.bytes.len() + size_of::<TailBatch>()
     }
 }
@@ -44,10 +40,6 @@ pub(crate) struct Tail {
     end_offset: i64,
     /// The size of all batches since the log was opened, without those that were truncated.
     end_position: u64,
-    /// The batches below this offset are in [blocks](block_of).
-    packed_end: i64,
-    /// The batches below this offset have outlasted a checkpoint.
-    aged_end: i64,
 }
 
 impl Tail {
@@ -75,16 +67,14 @@ impl Tail {
         self.batches.back().map(|batch| batch.max_timestamp)
     }
 
-    /// Appends a batch and returns its memory use.
-    pub(crate) fn push(&mut self, batch: TailBatch) -> usize {
-        let cost = batch.cost();
+    /// Appends a batch. Its arrival must not be below that of the previous batch.
+    pub(crate) fn push(&mut self, batch: TailBatch, arrival: u64) {
         self.end_offset = batch.last_offset + 1;
         self.end_position += batch.bytes.len() as u64;
         if self.batches.len() == self.batches.capacity() && self.batches.len() < DOUBLING_BATCHES_MIN {
             self.batches.reserve_exact(GROWTH_BATCHES);
         }
-        self.batches.push_back(batch);
-        cost
+        self.batches.push_back(TailBatch { arrival, ..batch });
     }
 
     /// Returns the index of the first batch that ends at or after `offset`.
@@ -136,18 +126,9 @@ impl Tail {
     /// Returns the next batches to write to the segment. They end below `limit`, belong to one segment and have at most `max_bytes`, or are
     /// a single batch.
     pub(crate) fn next_to_destage(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
-        self.run_from(self.destaged, limit, max_bytes)
-    }
-
-    /// Like [`next_to_destage`](Tail::next_to_destage), for the batches that are not in a block yet.
-    pub(crate) fn next_to_pack(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
-        self.run_from(self.index_of(self.packed_end), limit, max_bytes)
-    }
-
-    fn run_from(&self, index: usize, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
         let mut run = Vec::new();
         let mut bytes = 0;
-        for batch in self.batches.range(index..) {
+        for batch in self.batches.range(self.destaged..) {
             bytes += batch.bytes.len();
             let fits = run.is_empty() || (bytes <= max_bytes && !batch.rolls);
             if batch.last_offset >= limit || !fits {
@@ -163,28 +144,20 @@ impl Tail {
         self.destaged += count;
     }
 
-    /// Replaces the batches of a run with their copies in `block`. Stops if an eviction or a truncation has overtaken the copy.
-    pub(crate) fn note_packed(&mut self, run: &[TailBatch], mut block: Bytes) {
-        let pairs = self.batches.range_mut(self.index_of(self.packed_end)..).zip(run);
-        for (batch, _) in pairs.take_while(|(batch, copied)| std::ptr::eq(&*batch.bytes, &*copied.bytes)) {
-            batch.bytes = block.split_to(batch.bytes.len());
-            self.packed_end = batch.last_offset + 1;
-        }
+    /// Returns the offset from which all batches have at least this arrival.
+    pub(crate) fn first_offset_since(&self, arrival: u64) -> i64 {
+        let index = self.batches.partition_point(|batch| batch.arrival < arrival);
+        self.batches.get(index).map_or(self.end_offset, |batch| batch.base_offset)
     }
 
-    /// Stores the flushed end at a checkpoint, and returns the previous one.
-    pub(crate) fn replace_aged_end(&mut self, offset: i64) -> i64 {
-        std::mem::replace(&mut self.aged_end, offset)
-    }
-
-    /// Returns the offset from which the newest batches need more than this memory. `None` if all batches need less.
-    pub(crate) fn start_of_newest(&self, bytes: usize) -> Option<i64> {
+    /// Returns the first offset from which the batches need at most this memory.
+    pub(crate) fn start_of_newest(&self, bytes: usize) -> i64 {
         let mut total = 0;
-        let oldest = self.batches.iter().rev().find(|batch| {
+        let too_old = self.batches.iter().rev().find(|batch| {
             total += batch.cost();
             total > bytes
         });
-        oldest.map(|batch| batch.base_offset)
+        too_old.map_or(self.start_offset(), |batch| batch.last_offset + 1)
     }
 
     /// Evicts batches below `offset` that are in a segment. Returns the freed memory.
@@ -206,7 +179,7 @@ impl Tail {
 
     /// Removes all batches but keeps the end offset. Returns the freed memory.
     pub(crate) fn clear(&mut self) -> usize {
-        (self.destaged, self.packed_end) = (0, 0);
+        self.destaged = 0;
         std::mem::take(&mut self.batches).iter().map(TailBatch::cost).sum()
     }
 
@@ -219,7 +192,6 @@ impl Tail {
     pub(crate) fn truncate(&mut self, end_offset: i64) -> usize {
         let index = self.index_of(end_offset);
         self.destaged = self.destaged.min(index);
-        self.packed_end = self.packed_end.min(end_offset);
         self.end_offset = end_offset;
         self.end_position -= self.since(end_offset).map(|batch| batch.bytes.len() as u64).sum::<u64>();
         self.batches.drain(index..).map(|batch| batch.cost()).sum()
@@ -237,6 +209,7 @@ mod tests {
             last_offset,
             max_timestamp: -1,
             rolls,
+            arrival: 0,
             bytes: Bytes::from(vec![base_offset as u8; 10]),
         }
     }
@@ -244,7 +217,7 @@ mod tests {
     fn tail() -> Tail {
         let mut tail = Tail::starting_at(10);
         for (base_offset, rolls) in [(10, true), (12, false), (14, true), (16, false)] {
-            tail.push(batch(base_offset, 2, rolls));
+            tail.push(batch(base_offset, 2, rolls), base_offset as u64 * 100);
         }
         tail
     }
@@ -291,16 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn a_block_does_not_restore_truncated_batches() {
-        let mut tail = tail();
-        let run = tail.next_to_pack(14, 100);
-        let block = block_of(&run);
-        tail.truncate(12);
-        tail.push(TailBatch { bytes: Bytes::from(vec![99; 10]), ..batch(12, 2, false) });
-        tail.note_packed(&run, block.clone());
-        let read = tail.read(10, 14, 100, false);
-        assert_eq!((firsts(&read), read[0].as_ptr()), (vec![10, 99], block.as_ptr()));
-        assert_eq!(tail.next_to_pack(14, 100).len(), 1);
+    fn the_window_starts_at_the_first_batch_that_arrived_inside_it() {
+        assert_eq!([0, 1_200, 1_201, 1_601].map(|arrival| tail().first_offset_since(arrival)), [10, 12, 14, 18]);
+    }
+
+    #[test]
+    fn the_newest_batches_stay_within_their_memory() {
+        let cost = batch(0, 1, false).cost();
+        assert_eq!([0, cost, 2 * cost - 1, 9 * cost].map(|bytes| tail().start_of_newest(bytes)), [18, 16, 16, 10]);
     }
 
     #[test]
@@ -312,7 +283,7 @@ mod tests {
     fn a_short_tail_has_little_spare_capacity() {
         let mut tail = Tail::starting_at(0);
         for offset in 0..17 {
-            tail.push(batch(offset, 1, false));
+            tail.push(batch(offset, 1, false), 2_000);
         }
         assert_eq!(tail.batches.capacity(), 20);
         tail.note_destaged(15);
@@ -327,7 +298,7 @@ mod tests {
         tail.truncate(14);
         assert_eq!((tail.start_offset(), tail.end_offset()), (10, 14));
         assert!(tail.next_to_destage(18, 100).is_empty());
-        tail.push(batch(14, 1, false));
+        tail.push(batch(14, 1, false), 2_000);
         assert_eq!(tail.next_to_destage(18, 100).len(), 1);
     }
 }

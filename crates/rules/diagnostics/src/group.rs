@@ -103,6 +103,33 @@ pub(crate) struct LagHistory {
     pub(crate) first: Option<Point>,
 }
 
+/// The place where a leader finds messages, from fast to slow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ReadSource {
+    /// The broker's own memory.
+    Tail,
+    /// The kernel's memory.
+    PageCache,
+    /// A segment file. No recent fetch shows whether it is cached.
+    #[default]
+    PageCacheOrDisk,
+    /// The disk or the tier.
+    Disk,
+}
+
+impl ReadSource {
+    /// Returns the slowest source that has delivered bytes.
+    pub fn slowest(tail_bytes: u64, page_cache_bytes: u64, disk_bytes: u64) -> ReadSource {
+        match (tail_bytes, page_cache_bytes, disk_bytes) {
+            (_, _, 1..) => ReadSource::Disk,
+            (_, 1.., 0) => ReadSource::PageCache,
+            (1.., 0, 0) => ReadSource::Tail,
+            (0, 0, 0) => ReadSource::PageCacheOrDisk,
+        }
+    }
+}
+
 /// A partition that a group reads.
 #[derive(Clone, Debug, PartialEq, Serialize, JsonSchema)]
 pub struct GroupPartition {
@@ -122,7 +149,10 @@ pub struct GroupPartition {
     pub start_offset: Option<i64>,
     /// The time of the last commit. A share group has none.
     pub committed_ms: Option<i64>,
-    /// Whether the next message is no longer in the leader's memory. `None` without a committed offset or a leader.
+    /// The source of the next message. Outside the tail, it is the slowest source of all the partition's readers in the last minute.
+    /// `None` without a committed offset or a leader.
+    pub reads_from: Option<ReadSource>,
+    /// Whether that source can be the disk.
     pub reads_from_disk: Option<bool>,
     /// The index of the assigned member in the group's members. In a share group, the first of them.
     #[serde(skip)]
@@ -220,7 +250,12 @@ impl Group {
 }
 
 impl GroupTopic {
-    /// Whether the next message of any partition is no longer in its leader's memory.
+    /// Returns the slowest source of all partitions.
+    pub fn reads_from(&self) -> Option<ReadSource> {
+        self.partitions.iter().filter_map(|read| read.reads_from).max()
+    }
+
+    /// Whether that source can be the disk.
     pub fn reads_from_disk(&self) -> Option<bool> {
         self.partitions.iter().filter_map(|read| read.reads_from_disk).max()
     }

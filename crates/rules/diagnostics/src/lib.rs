@@ -36,7 +36,7 @@ pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPa
 pub use clues::{Detail, FetchDelay, Transaction};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
 pub use contact::{Contact, Controller, Quorum};
-pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress};
+pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress, ReadSource};
 pub use history::Point;
 pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};

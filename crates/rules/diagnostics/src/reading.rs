@@ -5,8 +5,8 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Condition, Contact, Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, Rebalance, Retention,
-    Setbacks, Sharing, WitnessDisk, WitnessRole,
+    Condition, Contact, Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, ReadSource, Rebalance,
+    Retention, Setbacks, Sharing, WitnessDisk, WitnessRole,
 };
 
 /// The brokers and topics in the metadata, and the nodes that answer.
@@ -125,8 +125,8 @@ pub struct LogReading {
     pub extent: LogExtent,
     /// The first offset in memory.
     pub memory_offset: i64,
-    /// Whether the log had fetches in the last minute, and all found their records in memory.
-    pub is_read_from_memory: bool,
+    /// The slowest source of the fetches in the last minute.
+    pub read_source: ReadSource,
     /// The counters.
     pub counters: Counters,
 }

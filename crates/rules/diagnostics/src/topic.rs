@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::history::Day;
-use crate::{DAY_MS, WitnessRole};
+use crate::{DAY_MS, ReadSource, WitnessRole};
 
 /// A topic without a message for this long is idle.
 const IDLE_MS: i64 = 7 * DAY_MS;
@@ -191,9 +191,9 @@ pub struct Partition {
     /// The first offset in the leader's memory.
     #[serde(skip)]
     pub(crate) memory_offset: i64,
-    /// Whether all recent fetches found their records in the leader's memory.
+    /// The slowest source of the recent fetches.
     #[serde(skip)]
-    pub(crate) is_read_from_memory: bool,
+    pub(crate) read_source: ReadSource,
 }
 
 impl Partition {

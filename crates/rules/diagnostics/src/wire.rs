@@ -10,12 +10,12 @@ use protocol::Uuid;
 use crate::{
     Client, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Fault, FetchDelay, GroupReading, GroupType,
     HeldPartition, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position,
-    Process, Quota, Reading, Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks, ShareOffset,
-    Sharing, SharingKind, Shortage, Side, Skip, TierExtent, TopicReading, WitnessDisk,
+    Process, Quota, ReadSource, Reading, Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks,
+    ShareOffset, Sharing, SharingKind, Shortage, Side, Skip, TierExtent, TopicReading, WitnessDisk,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
-const VERSION: u8 = 9;
+const VERSION: u8 = 10;
 
 /// A value that brokers exchange.
 pub trait Wire: Sized {
@@ -221,6 +221,18 @@ impl Wire for SharingKind {
     }
 }
 
+impl Wire for ReadSource {
+    fn put(&self, out: &mut Vec<u8>) {
+        out.push(*self as u8);
+    }
+
+    fn take(input: &mut &[u8]) -> Option<Self> {
+        let number = *input.split_off_first()?;
+        let all = [ReadSource::Tail, ReadSource::PageCache, ReadSource::PageCacheOrDisk, ReadSource::Disk];
+        all.into_iter().find(|source| *source as u8 == number)
+    }
+}
+
 impl Wire for Fault {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(*self as u8);
@@ -282,7 +294,7 @@ structures! {
     DiskReading { path, state, partitions, space, largest_topics }
     TopicReading { id, retention, logs }
     Retention { ms, bytes, compacted }
-    LogReading { partition, extent, memory_offset, is_read_from_memory, counters }
+    LogReading { partition, extent, memory_offset, read_source, counters }
     LogExtent { first_offset, next_offset, size_bytes, tier, last_append_ms, in_memory_since_ms }
     TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }

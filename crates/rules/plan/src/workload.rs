@@ -17,7 +17,7 @@ const PUT_MIB: f64 = 8.0;
 const PIECE_SECONDS: f64 = 50.0;
 /// From `docs/large-clusters.md`.
 const REPLICA_BYTES: f64 = 4000.0;
-/// Consumers that are at most this far behind read from memory.
+/// Consumers that are at most this far behind read from the page cache, so the plan needs no disk reads for them.
 const CACHED_SECONDS: f64 = 30.0;
 
 /// The traffic of clients, and the protection of their records.
@@ -73,7 +73,7 @@ pub struct Demand {
     pub network_out: f64,
     /// Busy cores.
     pub cpus: f64,
-    /// Memory for replicas and for the newest records.
+    /// Memory for replicas, and for the newest records in the page cache.
     pub memory_gib: f64,
     /// The records on disks, with all replicas.
     pub stored_gib: f64,

@@ -100,9 +100,6 @@ pub struct ServerArgs {
     /// Start a new cluster with only a majority of its controllers. Never use it after the first start
     #[arg(long, conflicts_with = "replace")]
     allow_missing_voters: bool,
-    /// How the broker writes segments; for benchmarks
-    #[arg(long, value_enum, default_value_t = Destage::Direct, hide = true)]
-    destage: Destage,
     /// End with the parent process, which has this ID; for `yeoul local-cluster`
     #[arg(long, hide = true)]
     parent: Option<i32>,
@@ -124,14 +121,6 @@ impl ServerArgs {
 fn client_port(text: &str) -> Result<u16, &'static str> {
     let port = text.parse().ok().filter(|port| (1..u16::MAX).contains(port));
     port.ok_or("the port must be between 1 and 65534, because the controller uses the next port")
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Destage {
-    /// Writes large blocks with direct I/O.
-    Direct,
-    /// Writes through the page cache.
-    Buffered,
 }
 
 /// Runs the broker until it receives a stop signal.
@@ -347,13 +336,8 @@ pub async fn stop_within(
 }
 
 fn options(args: &ServerArgs, loggers: Loggers) -> ServerOptions {
-    let destage = match args.destage {
-        Destage::Direct => storage::DestageMode::Direct,
-        Destage::Buffered => storage::DestageMode::Buffered,
-    };
     let replacement = args.replace.then_some(Replacement { accepts_data_loss: args.accept_data_loss });
     ServerOptions {
-        destage,
         replacement,
         takes_over: args.take_over,
         allows_missing_voters: args.allow_missing_voters,

@@ -4,6 +4,9 @@
 pub(crate) const TEXTS: &[(&str, &str)] = &[
     ("No group reads this topic.", "이 토픽을 읽는 그룹이 없습니다."),
     ("Reads from", "읽는 위치"),
+    ("tail (memory)", "테일(메모리)"),
+    ("page cache", "페이지 캐시"),
+    ("page cache or disk", "페이지 캐시 또는 디스크"),
     ("disk", "디스크"),
     ("memory", "메모리"),
     ("about {duration}", "약 {duration}"),

@@ -1,5 +1,7 @@
 //! The groups that read a topic.
 
+use diagnostics::ReadSource;
+
 use super::list::{self, GroupRow};
 use super::progress;
 use crate::prelude::*;
@@ -33,7 +35,9 @@ pub(super) struct TopicGroups {
 struct TopicGroup {
     #[serde(flatten)]
     row: GroupRow,
-    /// Whether the next message of a partition is no longer in the broker's memory.
+    /// The slowest source of the group's partitions.
+    reads_from: Option<ReadSource>,
+    /// Whether that source can be the disk.
     reads_from_disk: Option<bool>,
 }
 
@@ -47,6 +51,7 @@ pub(super) async fn gather(cx: Context, query: TopicGroupsQuery) -> Result<Topic
     let problems = list::problems_by_group(&sample);
     let groups = readers.into_iter().map(|(group, read)| TopicGroup {
         row: GroupRow::new(group, read.progress, &problems),
+        reads_from: read.reads_from(),
         reads_from_disk: read.reads_from_disk(),
     });
     Ok(TopicGroups { topic, sorting, paging, groups: groups.collect(), freshness: Freshness::of(&sample) })
@@ -73,9 +78,11 @@ pub(super) fn render(cx: &Context, view: &TopicGroups) -> Page {
 
 fn cells(cx: &Context, group: &TopicGroup) -> Markup {
     html! {
-        @match group.reads_from_disk {
-            Some(true) => td.lo { (t!(cx, "disk")) },
-            Some(false) => td.lo { (t!(cx, "memory")) },
+        @match group.reads_from {
+            Some(ReadSource::Tail) => td.lo { (t!(cx, "tail (memory)")) },
+            Some(ReadSource::PageCache) => td.lo { (t!(cx, "page cache")) },
+            Some(ReadSource::PageCacheOrDisk) => td.lo { (t!(cx, "page cache or disk")) },
+            Some(ReadSource::Disk) => td.lo { (t!(cx, "disk")) },
             None => td.lo.quiet { (cx.unknown()) },
         }
         (progress::detail_cell(group.row.progress.consumed_per_second, |rate| cx.rate(rate)))

@@ -10,7 +10,6 @@ use host::{HashMap, Host};
 use net::Sockets;
 use protocol::Uuid;
 use quorum::{CommittedImage, Endpoint, Quorum, QuorumNetwork, QuorumSettings, watch};
-use storage::DestageMode;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
 
@@ -166,7 +165,7 @@ impl Assembly<'_> {
         });
         let security = Security::new(&node, certificates, logins, audit);
         let producers = ProducerMemory::new(Arc::clone(&security.client_state.producer_ids));
-        let bypass_page_cache = options.destage == DestageMode::Direct;
+        let bypass_page_cache = false;
         Broker {
             log_dirs: Arc::new(LogDirs { directories, producers, bypass_page_cache }),
             membership: Arc::new(Membership::new(incarnation)),

@@ -78,7 +78,7 @@ fn open_directory(
     options: &ServerOptions,
 ) -> Result<OpenDirectory, StorageError> {
     let memory = MemoryShares::of(host::memory_bytes());
-    let settings = log_settings::of_directory(config, options.destage, &options.log_dirs, memory);
+    let settings = log_settings::of_directory(config, &options.log_dirs, memory);
     let (dir, report) = LogDir::open(host.clone(), &identity.path, settings)?;
     let path = identity.path.display();
     if report.follows_a_crash() {

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use config::Listener;
 use host::threads::JoinHandle;
 use quorum::watch;
-use storage::{Cleaner, DestageMode, Log, LogDirOptions};
+use storage::{Cleaner, Log, LogDirOptions};
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle as JoinTask, JoinSet};
 
@@ -44,8 +44,6 @@ use crate::{Broker, Replacement, api};
 /// Options of a broker that are not part of its configuration.
 #[derive(Clone, Debug, Default)]
 pub struct ServerOptions {
-    /// How batches are written to segment files.
-    pub destage: DestageMode,
     /// The sizes and intervals of the log directories that no setting determines. Small values let a short simulation reach them.
     pub log_dirs: LogDirOptions,
     /// The loggers whose levels clients can read and change. None if the process log does not belong to the broker.

@@ -9,7 +9,7 @@ use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
 use futures::future::BoxFuture;
 use host::Host;
 use net::{Budget, Sockets};
-use storage::{Cleaner, DestageMode, LogDir};
+use storage::{Cleaner, LogDir};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::assembly::Assembly;
@@ -169,7 +169,7 @@ impl Server {
             registration::prepare(node, membership.incarnation, directories).await?;
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;
-            self.start_broker(listeners.clients, options.destage).map_err(StartError::Thread)?;
+            self.start_broker(listeners.clients).map_err(StartError::Thread)?;
             self.membership_tasks.spawn(addresses::warn_while_shared(Arc::clone(node)));
         }
         takeover::report(node);
@@ -245,7 +245,7 @@ impl Server {
         self.listen(listeners, self.addresses.len(), usize::MAX);
     }
 
-    fn start_broker(&mut self, listeners: Vec<Bound>, destage: DestageMode) -> std::io::Result<()> {
+    fn start_broker(&mut self, listeners: Vec<Bound>) -> std::io::Result<()> {
         let broker = Arc::clone(&self.broker);
         access::warn_at_start(&broker.node, broker.security.authorizer.as_deref());
         // The other brokers of a cluster may register later.
@@ -285,7 +285,7 @@ impl Server {
         let limits = self.listen(listeners, 0, broker.node.config().limits.queued_requests_max);
         broker.meters.client_limits.get_or_init(|| limits);
         // Compaction needs the topic configurations, which are known only now.
-        self.cleaner = start_cleaner(self, destage)?;
+        self.cleaner = start_cleaner(self)?;
         Ok(())
     }
 
@@ -325,14 +325,14 @@ async fn close_connections(listeners: &mut [Bound]) -> Infallible {
 }
 
 /// Starts the log cleaner threads, unless the log cleaner is disabled.
-fn start_cleaner(server: &Server, destage: DestageMode) -> std::io::Result<Option<Arc<Cleaner>>> {
+fn start_cleaner(server: &Server) -> std::io::Result<Option<Arc<Cleaner>>> {
     let (config, broker) = (Arc::clone(&server.broker.node.config), &server.broker);
     if !config.load().log_cleaner.enabled {
         return Ok(None);
     }
     let dirs = broker.log_dirs.directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
     let memory = broker.node.memory;
-    let settings = move || log_settings::of_cleaner(&config.load(), destage, memory);
+    let settings = move || log_settings::of_cleaner(&config.load(), memory);
     let cleaner = Cleaner::new(broker.node.host.clone(), dirs, settings);
     cleaner.start()?;
     Ok(Some(cleaner))

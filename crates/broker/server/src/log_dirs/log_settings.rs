@@ -6,7 +6,7 @@ use std::time::Duration;
 use config::keys::broker::YEOUL_JOURNAL_BYTES_MAX;
 use config::{BrokerConfig, CompressionType, Overrides, TimestampType, TopicConfig};
 use protocol::compression::{Compression, Compressor};
-use storage::{CleanerSettings, CompactionRules, DestageMode, LogConfig, LogDirOptions, RetentionRules};
+use storage::{CleanerSettings, CompactionRules, LogConfig, LogDirOptions, RetentionRules};
 
 use crate::node::internal_topics::is_internal;
 use crate::node::memory::MemoryShares;
@@ -48,29 +48,25 @@ pub(crate) fn of_witness(topic: LogConfig) -> LogConfig {
 
 /// Returns the settings of a log directory. All log directories share the memory for tails. `base` has the values that no setting
 /// determines.
-pub(crate) fn of_directory(
-    broker: &BrokerConfig,
-    destage: DestageMode,
-    base: &LogDirOptions,
-    memory: MemoryShares,
-) -> LogDirOptions {
+pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: MemoryShares) -> LogDirOptions {
     let directories = broker.node.log_dirs.len().max(1) as u64;
     let share = usize::try_from(memory.tail_bytes / directories).unwrap_or(usize::MAX);
-    let journal_share = if broker.values().is_set(YEOUL_JOURNAL_BYTES_MAX) { u64::MAX } else { memory.journal_bytes };
+    let is_journal_set = broker.values().is_set(YEOUL_JOURNAL_BYTES_MAX);
+    let journal_share = if is_journal_set { u64::MAX } else { memory.journal_bytes };
     // Retention starts only when the topic's own settings are known.
     let default = LogConfig { retention: RetentionRules::KEEP, ..of(&TopicConfig::resolve(broker, &Overrides::new())) };
     LogDirOptions {
         journal_bytes_max: broker.logs.journal_bytes_max.min(journal_share),
-        tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share),
+        journal_backlog_bytes_max: if is_journal_set { u64::MAX } else { base.journal_backlog_bytes_max },
+        tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share.min(base.tail_bytes_max)),
         queue_bytes_max: memory.journal_queue_bytes,
-        destage,
         default_config: if broker.node.roles.witness { of_witness(default) } else { default },
         ..base.clone()
     }
 }
 
 /// Returns the settings of the log cleaner. If the memory allows less than `log.cleaner.dedupe.buffer.size`, compaction needs more passes.
-pub(crate) fn of_cleaner(broker: &BrokerConfig, destage: DestageMode, memory: MemoryShares) -> CleanerSettings {
+pub(crate) fn of_cleaner(broker: &BrokerConfig, memory: MemoryShares) -> CleanerSettings {
     let cleaner = &broker.log_cleaner;
     CleanerSettings {
         threads: cleaner.threads,
@@ -79,7 +75,6 @@ pub(crate) fn of_cleaner(broker: &BrokerConfig, destage: DestageMode, memory: Me
         io_buffer_bytes: cleaner.io_buffer_bytes,
         bytes_per_second: cleaner.io_bytes_per_second_max,
         backoff: Duration::from_millis(u64::try_from(cleaner.backoff_ms).unwrap_or(0)),
-        direct: destage == DestageMode::Direct,
     }
 }
 
@@ -187,8 +182,7 @@ mod tests {
     #[test]
     fn a_small_machine_has_a_small_journal_by_default() {
         let journal = |broker: &BrokerConfig, memory| {
-            of_directory(broker, DestageMode::default(), &LogDirOptions::default(), MemoryShares::of(memory))
-                .journal_bytes_max
+            of_directory(broker, &LogDirOptions::default(), MemoryShares::of(memory)).journal_bytes_max
         };
         assert_eq!([256 << 20, 16 << 30].map(|memory| journal(&broker(), memory)), [64 << 20, 256 << 20]);
         let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
@@ -197,12 +191,11 @@ mod tests {
     }
 
     #[test]
-    fn the_tail_is_a_share_of_the_machines_memory_by_default() {
+    fn the_tail_is_small_by_default_and_smaller_on_a_small_machine() {
         let tail = |broker: &BrokerConfig, memory| {
-            of_directory(broker, DestageMode::default(), &LogDirOptions::default(), MemoryShares::of(memory))
-                .tail_bytes_max
+            of_directory(broker, &LogDirOptions::default(), MemoryShares::of(memory)).tail_bytes_max
         };
-        assert_eq!(tail(&broker(), 16 << 30), 2 << 30);
+        assert_eq!(tail(&broker(), 16 << 30), 64 << 20);
         assert_eq!(tail(&broker(), 256 << 20), 32 << 20);
         let mut properties = BrokerConfig::standalone(std::path::Path::new("/data"));
         properties.set("yeoul.tail.bytes.max", "5000000");
@@ -232,6 +225,6 @@ mod tests {
         let inflated = LogConfig::default().inflated_bytes_max;
         assert_eq!(of_topic("orders", &topic, &(inflated..=inflated)), LogConfig::default());
         let memory = MemoryShares::of(16 << 30);
-        assert_eq!(of_cleaner(&broker, DestageMode::Direct, memory), CleanerSettings::default());
+        assert_eq!(of_cleaner(&broker, memory), CleanerSettings::default());
     }
 }

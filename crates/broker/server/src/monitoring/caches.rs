@@ -121,6 +121,8 @@ fn partition_view(
     let tail = log.tail_bytes();
     let (tail_bytes, unwritten_bytes) = (tail.total as u64, tail.unwritten as u64);
     let in_both = tail_bytes.saturating_sub(unwritten_bytes);
+    // The kernel counts whole pages, and the reserved space after the last batch.
+    let page_cache_bytes = page_cache_bytes.map(|cached| cached.min(segment_bytes));
     PartitionView {
         topic: Arc::clone(&log.id().topic),
         partition: log.id().partition,

@@ -168,7 +168,7 @@ impl Cleaning<'_> {
     fn run_without(&self, skipped: &Skipped) -> Result<Cleaned, CleanError> {
         let mut segments = self.log.inactive_segments();
         segments.retain(|(_, end_offset)| *end_offset <= self.dirty_part.first_uncleanable_offset);
-        let mut reader = SegmentReader::new(self.settings.read_bytes(), self.settings.direct);
+        let mut reader = SegmentReader::new(self.settings.read_bytes());
         let map = self.map(&segments, skipped, &mut reader)?;
         let end_offset = map.latest_offset() + 1;
         segments.retain(|(segment, _)| segment.base_offset() < end_offset);
@@ -309,7 +309,7 @@ impl Cleaning<'_> {
     ) -> Result<(), CleanError> {
         let [(first, _), ..] = group else { return Ok(()) };
         let interval = self.log.config().index_interval_bytes;
-        let mut output = Output::create(self.log.partition_dir(), first.base_offset(), interval, self.settings.direct)?;
+        let mut output = Output::create(self.log.partition_dir(), first.base_offset(), interval)?;
         let before: u64 = group.iter().map(|(segment, _)| segment.size()).sum();
         let copied = self.copy_all(group, filter, &mut output, reader, &mut rewritten.unreadable);
         let is_same = match copied.and_then(|is_same| output.finish().map(|()| is_same)) {

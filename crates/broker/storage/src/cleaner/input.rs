@@ -1,9 +1,9 @@
-//! Reads whole segments in large pieces, bypassing the page cache if possible, so that compaction does not evict data that consumers need.
+//! Reads whole segments in large pieces.
 
 use std::io;
 use std::sync::Arc;
 
-use host::{AlignedBuffer, BLOCK_BYTES, File};
+use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 
 use super::CleanError;
@@ -28,13 +28,12 @@ pub(super) type OnBatch<'a> = &'a mut dyn FnMut(ReadBatch<'_>) -> Result<bool, C
 
 /// Reads segments with a shared buffer.
 pub(super) struct SegmentReader {
-    buffer: AlignedBuffer,
-    direct: bool,
+    buffer: Vec<u8>,
 }
 
 /// A part of a file, read through a buffer.
 struct Window<'a> {
-    buffer: &'a mut AlignedBuffer,
+    buffer: &'a mut Vec<u8>,
     file: Arc<dyn File>,
     /// File position of the next read.
     next: u64,
@@ -46,9 +45,9 @@ struct Window<'a> {
 }
 
 impl SegmentReader {
-    /// Creates a reader with a buffer of `read_bytes`. If `direct` is set, reads bypass the page cache.
-    pub(super) fn new(read_bytes: usize, direct: bool) -> SegmentReader {
-        SegmentReader { buffer: AlignedBuffer::zeroed(read_bytes.max(READ_BYTES_MIN)), direct }
+    /// Creates a reader with a buffer of `read_bytes`.
+    pub(super) fn new(read_bytes: usize) -> SegmentReader {
+        SegmentReader { buffer: vec![0; read_bytes.max(READ_BYTES_MIN)] }
     }
 
     /// Reads and verifies the batches of a segment from `position` on, which must be the start of a batch. Closes the file afterwards.
@@ -75,7 +74,6 @@ impl SegmentReader {
         on_batch: OnBatch<'_>,
     ) -> Result<(), CleanError> {
         let file = segment.log_file()?;
-        let file = if self.direct { file.direct().unwrap_or(file) } else { file };
         let mut window = Window::new(&mut self.buffer, file, position, segment.size());
         let (mut position, mut offset) = (position, segment.base_offset());
         let io = |source| StorageError::io(&segment.path(names::LOG), source);
@@ -135,15 +133,12 @@ fn check_offsets(
 }
 
 impl<'a> Window<'a> {
-    fn new(buffer: &'a mut AlignedBuffer, file: Arc<dyn File>, position: u64, end: u64) -> Window<'a> {
-        let within = position % BLOCK_BYTES as u64;
-        // Reads start at a block boundary, so skip the bytes before the position.
-        let from = within as usize;
-        Window { buffer, file, next: position - within, end, from, to: 0 }
+    fn new(buffer: &'a mut Vec<u8>, file: Arc<dyn File>, position: u64, end: u64) -> Window<'a> {
+        Window { buffer, file, next: position, end, from: 0, to: 0 }
     }
 
     fn bytes(&self) -> &[u8] {
-        self.buffer.as_slice().get(self.from..self.to).unwrap_or_default()
+        self.buffer.get(self.from..self.to).unwrap_or_default()
     }
 
     /// Returns the number of bytes up to the end of the segment.
@@ -169,45 +164,16 @@ impl<'a> Window<'a> {
         if self.to.saturating_sub(self.from) >= wanted || self.next >= self.end {
             return Ok(0);
         }
-        let kept = self.move_to_front(wanted);
-        let read = self.read_into(kept)?;
+        let kept = self.to - self.from;
+        self.buffer.copy_within(self.from..self.to, 0);
+        if wanted > self.buffer.len() {
+            self.buffer.resize(wanted, 0);
+        }
         let left = usize::try_from(self.end - self.next).unwrap_or(usize::MAX);
-        self.to = kept + read.min(left);
+        let read = left.min(self.buffer.len() - kept);
+        self.file.read_exact_at(&mut self.buffer[kept..kept + read], self.next)?;
+        (self.from, self.to) = (0, kept + read);
         self.next += read as u64;
         Ok(read)
-    }
-
-    /// Moves the unread bytes to the front of the buffer so that they end at a block boundary, and returns that position.
-    fn move_to_front(&mut self, wanted: usize) -> usize {
-        if self.to == 0 {
-            return 0;
-        }
-        let left = self.to - self.from;
-        let kept = left.next_multiple_of(BLOCK_BYTES);
-        let needed = kept + (wanted - left).next_multiple_of(BLOCK_BYTES);
-        if needed > self.buffer.len() {
-            let mut larger = AlignedBuffer::zeroed(needed);
-            larger.as_mut_slice()[kept - left..kept].copy_from_slice(self.bytes());
-            *self.buffer = larger;
-        } else {
-            self.buffer.as_mut_slice().copy_within(self.from..self.to, kept - left);
-        }
-        (self.from, self.to) = (kept - left, kept);
-        kept
-    }
-
-    /// Fills the buffer from `at` on, or up to the end of the file.
-    fn read_into(&mut self, at: usize) -> io::Result<usize> {
-        let buffer = &mut self.buffer.as_mut_slice()[at..];
-        let mut filled = 0;
-        while filled < buffer.len() {
-            let read = self.file.read_at(&mut buffer[filled..], self.next + filled as u64)?;
-            filled += read;
-            // A direct read must start at a block boundary. A partial block is the end of the file.
-            if read == 0 || !filled.is_multiple_of(BLOCK_BYTES) {
-                break;
-            }
-        }
-        if filled == 0 { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(filled) }
     }
 }

@@ -1,9 +1,9 @@
-//! Writes compacted segments in large pieces, bypassing the page cache if possible.
+//! Writes compacted segments in large pieces.
 
 use std::io;
 use std::sync::Arc;
 
-use host::{AlignedBuffer, BLOCK_BYTES, File, OpenMode};
+use host::{File, OpenMode};
 use protocol::records::BatchHeader;
 
 use super::CleanError;
@@ -13,15 +13,14 @@ use crate::files::names;
 use crate::files::transaction_index::AbortedTransaction;
 use crate::segment::{PartitionDir, Segment};
 
-/// Bytes per write.
+/// Bytes per write. Each is flushed, because a single flush of a whole segment would stall the producers.
 const WRITE_BYTES: usize = 1024 * 1024;
 
 /// A new segment with `.cleaned` files.
 pub(crate) struct Output {
     segment: Segment,
     file: Arc<dyn File>,
-    buffer: AlignedBuffer,
-    filled: usize,
+    buffer: Vec<u8>,
     /// Position of the buffer in the file.
     at: u64,
     index_interval_bytes: u32,
@@ -33,31 +32,27 @@ impl Output {
         partition_dir: &Arc<PartitionDir>,
         base_offset: i64,
         index_interval_bytes: u32,
-        direct: bool,
     ) -> Result<Output, CleanError> {
         let segment = Segment::create_cleaned(partition_dir.clone(), base_offset)?;
         let path = segment.path(names::LOG);
-        let mode = if direct { OpenMode::Direct } else { OpenMode::ReadWrite };
-        let file = partition_dir.disk.open(&path, mode).map_err(|source| StorageError::io(&path, source))?;
-        let buffer = AlignedBuffer::zeroed(WRITE_BYTES);
-        Ok(Output { segment, file, buffer, filled: 0, at: 0, index_interval_bytes })
+        let file =
+            partition_dir.disk.open(&path, OpenMode::ReadWrite).map_err(|source| StorageError::io(&path, source))?;
+        Ok(Output { segment, file, buffer: Vec::new(), at: 0, index_interval_bytes })
     }
 
     /// Appends a batch.
-    pub(crate) fn push(&mut self, header: &BatchHeader, mut batch: &[u8], pace: Pace<'_>) -> Result<(), CleanError> {
+    pub(crate) fn push(&mut self, header: &BatchHeader, batch: &[u8], pace: Pace<'_>) -> Result<(), CleanError> {
         let position = self.segment.append(header, self.index_interval_bytes);
         if position + batch.len() as u64 > i32::MAX as u64 {
             // Batches can grow when they are compressed again or converted from an old format.
             return Err(CleanError::TooLarge { segment: self.segment.base_offset() });
         }
-        while !batch.is_empty() {
-            let len = batch.len().min(self.buffer.len() - self.filled);
-            self.buffer.as_mut_slice()[self.filled..self.filled + len].copy_from_slice(&batch[..len]);
-            self.filled += len;
-            batch = &batch[len..];
-            if self.filled == self.buffer.len() {
-                pace(self.filled)?;
+        for piece in batch.chunks(WRITE_BYTES) {
+            self.buffer.extend_from_slice(piece);
+            if self.buffer.len() >= WRITE_BYTES {
+                pace(self.buffer.len())?;
                 self.write()?;
+                self.file.sync_data().map_err(|source| self.error(source))?;
             }
         }
         Ok(())
@@ -81,15 +76,9 @@ impl Output {
     }
 
     fn write(&mut self) -> Result<(), CleanError> {
-        let mut len = self.filled;
-        if self.file.is_direct() {
-            len = len.next_multiple_of(BLOCK_BYTES);
-            self.buffer.as_mut_slice()[self.filled..len].fill(0);
-        }
-        let written = self.file.write_all_at(&self.buffer.as_slice()[..len], self.at);
-        written.map_err(|source| self.error(source))?;
-        self.at += self.filled as u64;
-        self.filled = 0;
+        self.file.write_all_at(&self.buffer, self.at).map_err(|source| self.error(source))?;
+        self.at += self.buffer.len() as u64;
+        self.buffer.clear();
         Ok(())
     }
 

@@ -17,12 +17,10 @@ pub struct CleanerSettings {
     pub bytes_per_second: f64,
     /// `backoff.ms`: pause when there is nothing to clean.
     pub backoff: Duration,
-    /// Whether reads and writes of segments bypass the page cache.
-    pub direct: bool,
 }
 
 impl Default for CleanerSettings {
-    /// Returns Kafka's defaults. Reads and writes bypass the page cache.
+    /// Returns Kafka's defaults.
     fn default() -> CleanerSettings {
         CleanerSettings {
             threads: 1,
@@ -31,7 +29,6 @@ impl Default for CleanerSettings {
             io_buffer_bytes: 512 * 1024,
             bytes_per_second: f64::MAX,
             backoff: Duration::from_secs(15),
-            direct: true,
         }
     }
 }

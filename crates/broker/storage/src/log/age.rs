@@ -143,7 +143,6 @@ impl Log {
     }
 
     /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.
-    /// Even an open file costs a further descriptor, for direct I/O.
     fn batch_at(&self, offset: i64) -> Option<SliceData> {
         let segment = self.is_below_tail(offset).then(|| self.segment_holding(offset)).flatten();
         let unused = segment.filter(|segment| !segment.has_open_file() || self.is_flushed());
@@ -163,7 +162,7 @@ fn start_of(data: &SliceData, len: usize) -> Option<Bytes> {
         SliceData::Memory(batches) => batches.first().cloned(),
         SliceData::File { file, position, .. } => {
             let mut bytes = vec![0; len];
-            file.read_exact_uncached_at(&mut bytes, *position).ok()?;
+            file.read_exact_at(&mut bytes, *position).ok()?;
             Some(bytes.into())
         }
     }

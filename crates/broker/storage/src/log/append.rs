@@ -156,7 +156,6 @@ impl Log {
         let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.end_position()) };
         let (offset, log_end_offset) = (first.header.base_offset, self.log_end_offset());
         let route = self.choose_route(writer, log_end_offset, records.len())?;
-        let records = self.spare_heap(records);
         // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a reader woken by the
         // flush finds the batch.
         self.add_batches(writer, records.clone(), batches, config, now_ms);
@@ -211,9 +210,10 @@ impl Log {
 
     pub(super) fn push(&self, batches: Vec<TailBatch>) {
         let mut tail = self.tail.write();
-        let cost = batches.into_iter().map(|batch| tail.push(batch)).sum();
-        drop(tail);
-        self.context.budget.take(cost);
+        for batch in batches {
+            let arrival = self.context.budget.take(batch.cost());
+            tail.push(batch, arrival);
+        }
     }
 }
 
@@ -251,6 +251,7 @@ impl Writer {
             last_offset: header.last_offset(),
             max_timestamp: header.max_timestamp,
             rolls,
+            arrival: 0,
             bytes,
         };
         if rolls {

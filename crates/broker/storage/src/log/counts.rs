@@ -70,8 +70,4 @@ impl Log {
         let (total, unwritten) = self.tail.read().bytes();
         TailBytes { total, unwritten }
     }
-
-    pub(crate) fn is_tail_smaller_than(&self, bytes: usize) -> bool {
-        self.tail.read().is_smaller_than(bytes)
-    }
 }

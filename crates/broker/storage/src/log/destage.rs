@@ -3,10 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use host::File;
 use host::threads::Mutex;
-use host::{AlignedBuffer, BLOCK_BYTES, File, OpenMode};
 use protocol::records::BatchHeader;
 
+use super::flush::sync_segment;
 use super::gaps::crosses_boundary;
 use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
@@ -16,8 +17,8 @@ use crate::log_dir::Pace;
 use crate::segment::Segment;
 use crate::tail::TailBatch;
 
-/// Writes of at least this size bypass the page cache.
-const DIRECT_BYTES_MIN: usize = 16 * 1024;
+/// Writes of at least this size reserve disk space for later writes.
+const RESERVING_BYTES_MIN: usize = 16 * 1024;
 
 /// The state of the last segments.
 #[derive(Default)]
@@ -53,105 +54,6 @@ pub(super) struct DestageState {
     pub(super) segment_cuts: u64,
 }
 
-/// Writes batches to segment files. All logs share its buffer.
-pub(crate) struct SegmentWriter {
-    buffer: AlignedBuffer,
-    filled: usize,
-    /// The buffer is written when it contains this many bytes, in whole blocks.
-    piece_bytes: usize,
-    pace: Pace,
-    direct: bool,
-}
-
-impl SegmentWriter {
-    /// Creates the writer. If `direct` is set, large writes bypass the page cache.
-    pub(crate) fn new(direct: bool) -> SegmentWriter {
-        SegmentWriter {
-            buffer: AlignedBuffer::zeroed(DESTAGE_BYTES),
-            filled: 0,
-            piece_bytes: DESTAGE_BYTES,
-            pace: Pace::default(),
-            direct,
-        }
-    }
-
-    /// Writes batches at the end of a segment. Fills the rest of the last block with zeroes.
-    fn write(
-        &mut self,
-        log: &Log,
-        segment: &Segment,
-        batches: &[TailBatch],
-        state: &mut DestageState,
-    ) -> Result<(), StorageError> {
-        let (position, path) = (segment.size(), segment.path(names::LOG));
-        let size: usize = batches.iter().map(|batch| batch.bytes.len()).sum();
-        let mut write = || {
-            if self.direct && size >= DIRECT_BYTES_MIN {
-                let file = log.partition_dir.disk.open(&path, OpenMode::Direct)?;
-                if file.is_direct() {
-                    extend(log, segment, &*file, size, state)?;
-                    return self.write_direct(log, &*file, position, batches);
-                }
-            }
-            let file = segment.log_file().map_err(io::Error::other)?;
-            self.write_buffered(log, &*file, position, batches)
-        };
-        write().map_err(|source| StorageError::io(&path, source))
-    }
-
-    /// Writes whole blocks. The first block can start with existing data from the file.
-    fn write_direct(&mut self, log: &Log, file: &dyn File, position: u64, batches: &[TailBatch]) -> io::Result<()> {
-        self.filled = position as usize % BLOCK_BYTES;
-        let mut at = position - self.filled as u64;
-        if self.filled > 0 {
-            let read = file.read_at(&mut self.buffer.as_mut_slice()[..BLOCK_BYTES], at)?;
-            if read < self.filled {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        for batch in batches {
-            self.fill(log, file, &batch.bytes, &mut at)?;
-        }
-        let end = self.filled.next_multiple_of(BLOCK_BYTES);
-        self.buffer.as_mut_slice()[self.filled..end].fill(0);
-        self.filled = end;
-        self.flush(log, file, &mut at)
-    }
-
-    fn write_buffered(&mut self, log: &Log, file: &dyn File, position: u64, batches: &[TailBatch]) -> io::Result<()> {
-        self.filled = 0;
-        let mut at = position;
-        for batch in batches {
-            self.fill(log, file, &batch.bytes, &mut at)?;
-        }
-        self.flush(log, file, &mut at)
-    }
-
-    /// Adds bytes to the buffer, and writes the buffer whenever it has reached its current limit.
-    fn fill(&mut self, log: &Log, file: &dyn File, mut bytes: &[u8], at: &mut u64) -> io::Result<()> {
-        while !bytes.is_empty() {
-            let len = bytes.len().min(self.piece_bytes - self.filled);
-            self.buffer.as_mut_slice()[self.filled..self.filled + len].copy_from_slice(&bytes[..len]);
-            self.filled += len;
-            bytes = &bytes[len..];
-            if self.filled == self.piece_bytes {
-                self.flush(log, file, at)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Writes the buffer, and then pauses in favor of the journal.
-    fn flush(&mut self, log: &Log, file: &dyn File, at: &mut u64) -> io::Result<()> {
-        let written = std::mem::take(&mut self.filled);
-        file.write_all_at(&self.buffer.as_slice()[..written], *at)?;
-        *at += written as u64;
-        log.context.pause_after_write(&mut self.pace, written);
-        self.piece_bytes = self.pace.piece_bytes(self.buffer.len());
-        Ok(())
-    }
-}
-
 /// Extends the file of a growing segment if it is too small for the next `bytes`. Reserves space for later writes, too: the blocks of the file
 /// are then contiguous, and flushes do not have to store a new size.
 pub(super) fn extend(
@@ -178,31 +80,50 @@ pub(super) fn extend(
 
 impl Log {
     /// Writes all acknowledged batches to the segments.
-    pub(crate) fn destage(&self, writer: &mut SegmentWriter) -> Result<(), StorageError> {
+    pub(crate) fn destage(&self, pace: &mut Pace) -> Result<(), StorageError> {
         let mut state = self.destage.lock();
         self.backlog.destage.set(false);
         while !self.is_deleted() {
             self.rewind_if_necessary(&mut state)?;
             let limit = self.acknowledged_end();
-            let run = self.tail.read().next_to_destage(limit, DESTAGE_BYTES);
+            let piece_bytes = self.context.piece_bytes(pace).map(|bytes| bytes.min(DESTAGE_BYTES));
+            let run = self.tail.read().next_to_destage(limit, piece_bytes.unwrap_or(DESTAGE_BYTES));
             if run.is_empty() {
                 self.backlog.clear_ready();
                 return Ok(());
             }
-            self.destage_run(&mut state, writer, &run)?;
+            let segment = self.begin_write(&mut state, &run[0])?;
+            let size = self.destage_run(&mut state, &segment, &run)?;
+            // Otherwise the checkpoint would send all pieces to the disk at once. A small rest can wait for it.
+            if piece_bytes.is_some_and(|bytes| size >= bytes / 2) {
+                sync_segment(&mut state, &segment)?;
+            }
+            self.context.pause_after_write(pace, size);
         }
         Ok(())
     }
 
+    /// Writes batches at the end of a segment, and returns their size.
     fn destage_run(
         &self,
         state: &mut DestageState,
-        writer: &mut SegmentWriter,
+        segment: &Segment,
         run: &[TailBatch],
-    ) -> Result<(), StorageError> {
-        let segment = self.begin_write(state, &run[0])?;
-        writer.write(self, &segment, run, state).inspect_err(|_| state.has_failed_write = true)?;
-        self.note_written(state, &segment, run)
+    ) -> Result<usize, StorageError> {
+        let buffers: Vec<&[u8]> = run.iter().map(|batch| &batch.bytes[..]).collect();
+        let size: usize = buffers.iter().map(|buffer| buffer.len()).sum();
+        let mut write = || {
+            let file = segment.log_file().map_err(io::Error::other)?;
+            if size >= RESERVING_BYTES_MIN {
+                extend(self, segment, &*file, size, state)?;
+            }
+            file.write_buffers_at(&buffers, segment.size())
+        };
+        let written = write();
+        state.has_failed_write |= written.is_err();
+        written.map_err(|source| StorageError::io(&segment.path(names::LOG), source))?;
+        self.note_written(state, segment, run)?;
+        Ok(size)
     }
 
     /// Returns the segment for the next write, which starts with this batch.

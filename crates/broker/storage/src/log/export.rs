@@ -3,13 +3,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
-use host::{BLOCK_BYTES, File};
+use bytes::{Bytes, BytesMut};
 use protocol::records::{BatchError, BatchHeader, set_base_offset_and_epoch, verify};
 use thiserror::Error;
 
 use super::read::RUN_BYTES;
-use super::{Log, ReadLimit, ReadRequest, SliceData};
+use super::{Log, ReadLimit, ReadRequest};
 use crate::files::leader_epochs::EpochStart;
 use crate::files::producer_snapshot;
 use crate::segment::{Segment, check_within};
@@ -98,18 +97,6 @@ fn part_of(segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> 
     Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp })
 }
 
-/// Reads whole blocks into aligned memory, so that direct I/O needs no copy.
-fn read_aligned(file: &dyn File, position: u64, len: usize) -> std::io::Result<BytesMut> {
-    let before = position as usize % BLOCK_BYTES;
-    let (start, size) = (position - before as u64, (before + len).next_multiple_of(BLOCK_BYTES));
-    let mut blocks = BytesMut::zeroed(BLOCK_BYTES + size);
-    blocks.advance(blocks.as_ptr().align_offset(BLOCK_BYTES));
-    let read = file.read_uncached_at(&mut blocks[..size], start)?.min(before + len);
-    blocks.truncate(before + len);
-    file.read_exact_uncached_at(&mut blocks[read..], start + read as u64)?;
-    Ok(blocks.split_off(before))
-}
-
 impl Export {
     /// Returns all aborted transactions that overlap the offsets, also those that end later. The records must be stable.
     ///
@@ -183,19 +170,13 @@ impl Export {
         Ok((!run.is_empty()).then(|| run.freeze()))
     }
 
-    /// Bypasses the page cache, which belongs to the consumers.
     fn load(&self) -> Result<BytesMut, StorageError> {
         let (log, offset) = (&self.log, self.next_offset);
         let request =
             ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::HighWatermark };
         log.check_whole(offset)?;
-        log.note_reader("export", offset);
-        match log.read_visible(&request, self.offsets.end)? {
-            SliceData::File { file, position, len, .. } => {
-                read_aligned(&*file, position, len).map_err(|source| StorageError::io(log.dir(), source))
-            }
-            data => Ok(log.load(data)?.unwrap_or_default().into()),
-        }
+        let data = log.read_visible(&request, self.offsets.end)?;
+        Ok(log.load(data)?.unwrap_or_default().into())
     }
 
     /// Checks the first of these batches. Its checksum covers neither its offset nor its leader epoch.

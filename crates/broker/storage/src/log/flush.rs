@@ -7,17 +7,18 @@ use host::threads::{Mutex, MutexGuard, unlocked};
 
 use super::destage::DestageState;
 use super::space_ahead::Growth;
-use super::{DESTAGE_BYTES, Log, SegmentWriter};
+use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
 use crate::files::{leader_epochs, names, partition_metadata};
+use crate::log_dir::Pace;
 use crate::segment::Segment;
 
 impl Log {
     /// Writes all records to the segments that are acknowledged now, and flushes them. The journal can release them after that.
-    pub(crate) fn flush_acknowledged(&self, writer: &Mutex<&mut SegmentWriter>) -> Result<(), StorageError> {
+    pub(crate) fn flush_acknowledged(&self, pace: &Mutex<&mut Pace>) -> Result<(), StorageError> {
         let end = self.acknowledged_end();
         loop {
-            self.destage(&mut writer.lock())?;
+            self.destage(&mut pace.lock())?;
             self.flush()?;
             self.context.journal.note_checkpoint_step();
             // Before the flush, a segment writer whose own flush failed can have removed some of these records from the segments.
@@ -37,14 +38,10 @@ impl Log {
         let mut state = self.destage.lock();
         while !self.is_deleted() {
             let segment_cuts = state.segment_cuts;
-            let sizes: Vec<_> = state.unsynced.iter().map(|segment| (segment.clone(), segment.size())).collect();
             let recovery_point = self.flush_segments(&mut state)?;
             // The kernel reports a lost write only once, perhaps to a thread that has flushed while the lock was released.
             if state.segment_cuts == segment_cuts && !state.must_rewind {
                 self.advance_recovery_point(&mut state, recovery_point)?;
-                // Segment writers must not wait for the eviction.
-                drop(state);
-                sizes.iter().for_each(|(segment, size)| segment.evict_pages(*size));
                 break;
             }
         }

@@ -13,6 +13,7 @@ mod counts;
 mod destage;
 mod epoch_check;
 mod erasure;
+mod evict;
 mod export;
 mod fetched;
 mod flush;
@@ -29,7 +30,6 @@ mod position;
 mod producer_files;
 mod read;
 mod rebuild;
-mod release;
 mod repair;
 mod replay;
 mod request;
@@ -64,7 +64,6 @@ pub use config::INFLATED_BYTES_MAX;
 pub use config::LogConfig;
 use counts::Counts;
 pub use counts::{LogCounts, TailBytes};
-pub(crate) use destage::SegmentWriter;
 pub use erasure::ErasureError;
 pub use export::{Export, ExportError, Exported, SegmentPart};
 pub use holes::Scan;
@@ -85,7 +84,7 @@ use crate::journal::{Lsn, Owner};
 use crate::log_dir::Context;
 use crate::producers::{Origin, Producers};
 use crate::segment::PartitionDir;
-use crate::tail::{Readers, Tail};
+use crate::tail::Tail;
 use crate::{StorageError, TopicIdPartition};
 use aborted::RecentlyAborted;
 use backlog::Backlog;
@@ -118,7 +117,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 /// | `tail` | the newest batches, and the log end offset | while pointers to batches are added or cloned |
 /// | `segments` | the list of segments | during a search or a change of the list |
 /// | `truncations`, in `offsets` | which appends were lost | while ends fall, or the outcome of an append is determined |
-/// | `aborted`, `watchers`, `readers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
+/// | `aborted`, `watchers`, `copy` in `moving` | one list or pointer each | alone: their holder acquires no other lock |
 /// | `unlocked_flush` in `destage` | the error of a flush that has released `destage` | for that flush. Its holder acquires no other lock |
 ///
 /// A read acquires neither `frozen` nor `writer`. It waits for `destage` only if it needs segments that can change under it: after a failed
@@ -141,7 +140,6 @@ pub struct Log {
     /// Whether a cleaner has run before the start, which does not know the topic's settings yet.
     was_compacted: bool,
     watchers: Watchers,
-    readers: Mutex<Readers>,
 
     status: Status,
     backlog: Backlog,

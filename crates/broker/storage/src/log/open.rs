@@ -508,7 +508,6 @@ impl Log {
             aborted,
             was_compacted: loaded.was_compacted,
             watchers: Watchers::default(),
-            readers: Mutex::default(),
             status: Status::default(),
             backlog: Backlog::default(),
             counts: Counts::default(),

@@ -5,7 +5,7 @@ use protocol::records::BatchHeader;
 use super::Log;
 use crate::cleaner::{CleanError, Output};
 use crate::segment::{Findings, Segment};
-use crate::{DestageMode, LogDir, StorageError};
+use crate::{LogDir, StorageError};
 
 impl Log {
     /// Like [`rewriting`](Log::rewriting), and a shutdown waits for the work. Returns `None` if the log is busy or has changed.
@@ -47,8 +47,7 @@ impl Log {
     /// Creates the files of a new segment, if the disk has room for it.
     pub(super) fn begin_rewrite(&self, dir: &LogDir, base_offset: i64, size_bytes: u64) -> Result<Output, CleanError> {
         dir.check_room_for_copy(self.dir(), size_bytes)?;
-        let direct = self.context.options.destage == DestageMode::Direct;
-        Output::create(&self.partition_dir, base_offset, self.config().index_interval_bytes, direct)
+        Output::create(&self.partition_dir, base_offset, self.config().index_interval_bytes)
     }
 
     /// Passes the batches between the holes to `on_batch`. Further damage fails, and makes the segment a suspect.

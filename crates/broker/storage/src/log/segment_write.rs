@@ -27,7 +27,8 @@ impl Log {
         }
         let continues = self.end_segment_write(written.is_err());
         self.context.announcer.announce();
-        self.release_passed();
+        self.evict_outside_window();
+        self.context.sweep_tails_if_due();
         continues
     }
 
@@ -71,9 +72,11 @@ impl Log {
         let end = self.offsets.destaged_end();
         if flushes {
             self.offsets.note_flushed(state, end);
-        } else if self.context.budget.is_exceeded() {
+        } else if self.context.budget.is_overfull() {
             // The page cache has these batches.
             self.evict(end);
+        } else {
+            self.evict(self.window_start_offset());
         }
         // Raise it while no other thread can truncate the log. The setting can have changed since the write.
         self.offsets.acknowledge_destaged(state);

@@ -455,15 +455,4 @@ impl Log {
         }
         Ok(())
     }
-
-    /// Evicts batches below `offset` that are flushed in segments.
-    pub(crate) fn evict_below(&self, offset: i64) {
-        self.evict(offset.min(self.offsets.flushed_end()));
-    }
-
-    /// Evicts batches below `offset` that are in segments.
-    pub(super) fn evict(&self, offset: i64) {
-        let freed = self.tail.write().evict_below(offset);
-        self.context.budget.give_back(freed);
-    }
 }

@@ -11,17 +11,15 @@ use super::parallel::in_parallel;
 use crate::StorageError;
 use crate::files::offset_checkpoint;
 use crate::journal::Lsn;
-use crate::log::{Log, SegmentWriter};
+use crate::log::Log;
 
 /// A checkpoint flushes fewer logs in turn, which delays the writes of the journal less.
 const PARALLEL_LOGS_MIN: usize = 512;
-/// A log with fewer bytes in memory is quiet: a single small read would restore them all.
-const QUIET_TAIL_BYTES: usize = 16 * 1024;
 
 impl Context {
     /// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all logs stay dirty
     /// and the journal is not freed.
-    pub(super) fn checkpoint(&self, writer: &mut SegmentWriter) -> Result<(), StorageError> {
+    pub(super) fn checkpoint(&self, pace: &mut Pace) -> Result<(), StorageError> {
         if let Some(error) = self.health.failure() {
             // The next start needs the journal.
             return Err(error);
@@ -30,30 +28,23 @@ impl Context {
         self.segment_writers.begin_checkpoint();
         let (dirty, names_unsynced) =
             self.work.with(|todo| (std::mem::take(&mut todo.dirty), std::mem::take(&mut todo.names_unsynced)));
-        let flushed = flush_logs(&dirty, writer);
+        let flushed = flush_logs(&dirty, pace);
         let named = flushed.and_then(|()| self.sync_names(names_unsynced));
         let done = named.and_then(|()| self.finish_checkpoint(up_to));
-        match &done {
-            Ok(()) => dirty.iter().for_each(|log| self.release_tail(log)),
-            Err(_) => {
-                dirty.iter().for_each(Log::mark_dirty);
-                self.work.with(|todo| todo.names_unsynced |= names_unsynced);
-            }
+        if done.is_err() {
+            dirty.iter().for_each(Log::mark_dirty);
+            self.work.with(|todo| todo.names_unsynced |= names_unsynced);
         }
-        self.budget.evict();
         self.announcer.announce();
-        if self.budget.start_release_if_due() {
-            self.budget.release(self.all_logs());
-        }
+        self.sweep_tails();
         done
     }
 
-    /// Lets the budget evict the flushed batches that are still in memory.
-    fn release_tail(&self, log: &Arc<Log>) {
-        let recovery_point = log.recovery_point();
-        if !log.is_below_tail(recovery_point - 1) {
-            self.budget.may_evict(log, recovery_point);
-        }
+    /// Returns the size of the next flushed piece of a segment, or `None` if there is no time for such flushes.
+    pub(crate) fn piece_bytes(&self, pace: &Pace) -> Option<usize> {
+        let bytes = pace.piece_bytes().filter(|_| !self.work.with(|todo| todo.forbids_pauses()))?;
+        // The flush of a smaller piece would take longer than its write.
+        Some(bytes.max(self.large_writes.threshold_bytes()))
     }
 
     /// Pauses after a write to a segment, unless there is urgent work.
@@ -124,38 +115,26 @@ impl Context {
 }
 
 /// Flushes the records that are acknowledged now. Returns the first error, but only after all logs were tried.
-fn flush_logs(logs: &[Arc<Log>], writer: &mut SegmentWriter) -> Result<(), StorageError> {
-    let writer = Mutex::new(writer);
+fn flush_logs(logs: &[Arc<Log>], pace: &mut Pace) -> Result<(), StorageError> {
+    let pace = Mutex::new(pace);
     let are_many = logs.len() >= PARALLEL_LOGS_MIN;
-    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &writer, are_many) };
+    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &pace, are_many) };
     if are_many { in_parallel(logs, || &flush) } else { logs.iter().map(flush).fold(Ok(()), Result::and) }
 }
 
-fn flush_log(log: &Arc<Log>, writer: &Mutex<&mut SegmentWriter>, is_one_of_many: bool) -> Result<(), StorageError> {
+fn flush_log(log: &Arc<Log>, pace: &Mutex<&mut Pace>, is_one_of_many: bool) -> Result<(), StorageError> {
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
     log.expire_note();
-    let flushed = log.flush_acknowledged(writer);
+    let flushed = log.flush_acknowledged(pace);
     // Records can be waiting for this flush.
     log.announce_high_watermark();
     if flushed.is_ok() {
-        evict_unneeded(log, is_one_of_many);
+        log.evict_unneeded(is_one_of_many);
     }
     if log.reserves_space() {
         log.mark_dirty();
     }
     // A deleted log needs no flush.
     if log.is_deleted() { Ok(()) } else { flushed }
-}
-
-/// Evicts flushed batches that are not worth their memory. This cannot wait for the budget, because a checkpoint of thousands of logs takes
-/// many seconds.
-fn evict_unneeded(log: &Log, is_one_of_many: bool) {
-    log.release_passed();
-    if log.is_follower() && !log.has_consumers() {
-        log.evict_below(log.recovery_point());
-    } else if is_one_of_many && log.is_tail_smaller_than(QUIET_TAIL_BYTES) {
-        // In thousands of quiet logs, the entries of the tails would use as much memory as the records.
-        log.evict_below(log.recovery_point().min(log.high_watermark()));
-    }
 }

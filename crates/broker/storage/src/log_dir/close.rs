@@ -6,11 +6,11 @@ use std::sync::Arc;
 use host::Host;
 
 use super::parallel::in_parallel;
-use super::{DestageMode, LogDir, LogDirOptions, RecoveryReport};
+use super::{LogDir, LogDirOptions, Pace, RecoveryReport};
 use crate::StorageError;
 use crate::files::clean_shutdown;
 use crate::journal;
-use crate::log::{Log, SegmentWriter};
+use crate::log::Log;
 
 impl LogDir {
     /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and removes the journal.
@@ -38,7 +38,7 @@ impl LogDir {
         }
         self.context.reserve.release(&*self.context.host.disk);
         self.finish_all(&logs)?;
-        self.context.checkpoint(&mut self.segment_writer())?;
+        self.context.checkpoint(&mut Pace::default())?;
         self.context.store_high_watermarks()?;
         let disk = &*self.context.host.disk;
         // Keep this order: a start recovers the logs while a journal exists.
@@ -55,10 +55,6 @@ impl LogDir {
         Ok(())
     }
 
-    fn segment_writer(&self) -> SegmentWriter {
-        SegmentWriter::new(self.context.options.destage == DestageMode::Direct)
-    }
-
     /// Flushes all logs. On a full disk, it first removes deleted files and expired segments, and retries once.
     fn finish_all(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
         match self.finish_logs(logs) {
@@ -69,8 +65,8 @@ impl LogDir {
 
     fn finish_logs(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
         in_parallel(logs, || {
-            let mut writer = self.segment_writer();
-            move |log: &Arc<Log>| log.destage(&mut writer).and_then(|()| log.finish())
+            let mut pace = Pace::default();
+            move |log: &Arc<Log>| log.destage(&mut pace).and_then(|()| log.finish())
         })
     }
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use host::threads::uptime;
 
-use super::DestageMode;
 use super::context::Context;
+use super::pace::Pace;
 use super::work::{CheckpointWaiter, Todo};
 use crate::StorageError;
 use crate::journal;
-use crate::log::{Log, SegmentWriter};
+use crate::log::Log;
 
 /// Delay before a retry.
 const RETRY: Duration = Duration::from_secs(1);
@@ -70,7 +70,7 @@ impl Turn {
 /// State of the destage thread.
 pub(super) struct Destager {
     context: Arc<Context>,
-    writer: SegmentWriter,
+    pace: Pace,
     /// Time of the last checkpoint, by the monotonic clock.
     checkpointed: Duration,
     failing: bool,
@@ -82,9 +82,15 @@ pub(super) struct Destager {
 
 impl Destager {
     pub(super) fn new(context: Arc<Context>) -> Destager {
-        let writer = SegmentWriter::new(context.options.destage == DestageMode::Direct);
         let checkpointed = context.host.clock.monotonic();
-        Destager { context, writer, checkpointed, failing: false, must_wipe: false, growth_failed: false }
+        Destager {
+            context,
+            pace: Pace::default(),
+            checkpointed,
+            failing: false,
+            must_wipe: false,
+            growth_failed: false,
+        }
     }
 
     /// Runs the thread until the directory is closed or goes offline.
@@ -104,7 +110,6 @@ impl Destager {
             }
             self.grow_for_logs();
             self.destage(&turn.ready);
-            self.context.budget.evict();
             if let Some(error @ StorageError::Offline { .. }) = self.context.journal.failure() {
                 self.context.go_offline(error);
             }
@@ -117,7 +122,7 @@ impl Destager {
 
     fn destage(&mut self, ready: &[Arc<Log>]) {
         for log in ready {
-            if let Err(error) = self.retry_if_full(|writer| log.destage(writer))
+            if let Err(error) = self.retry_if_full(|pace| log.destage(pace))
                 && !log.is_deleted()
             {
                 self.note_failure(&error);
@@ -128,10 +133,10 @@ impl Destager {
     /// Retries an operation as long as the disk is full and space can be freed.
     fn retry_if_full(
         &mut self,
-        mut work: impl FnMut(&mut SegmentWriter) -> Result<(), StorageError>,
+        mut work: impl FnMut(&mut Pace) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         loop {
-            let done = work(&mut self.writer);
+            let done = work(&mut self.pace);
             let is_full = done.as_ref().is_err_and(StorageError::is_disk_full);
             if !is_full || !self.context.free_space() {
                 return done;
@@ -153,7 +158,7 @@ impl Destager {
             || self.context.journal.shortage().is_some()
             || used + self.context.segment_writers.written_bytes() >= options.checkpoint_bytes.min(capacity / 2)
             || (turn.needs_space && used > 0)
-            || (self.context.budget.is_exceeded() && turn.dirty)
+            || (self.context.budget.is_overfull() && turn.dirty)
             || old()
     }
 
@@ -164,7 +169,7 @@ impl Destager {
         // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint does not include.
         let has_failed = self.context.journal.failure().is_some();
         let context = self.context.clone();
-        let done = self.reset_broken().and_then(|()| self.retry_if_full(|writer| context.checkpoint(writer)));
+        let done = self.reset_broken().and_then(|()| self.retry_if_full(|pace| context.checkpoint(pace)));
         let done = if has_failed { done.and_then(|()| self.resume()) } else { done };
         let done = if self.must_wipe { done.and_then(|()| self.context.journal.begin_wipe()) } else { done };
         if done.is_ok() {
@@ -187,11 +192,12 @@ impl Destager {
         }
     }
 
-    /// Returns whether the journal should grow: it is more than half full, and less than twice as large as the checkpoint threshold.
+    /// Returns whether the journal should grow, because it is more than half full.
     fn is_ring_crowded(&self) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
         let wanted = self.context.options.checkpoint_bytes.saturating_mul(2);
-        used > capacity / 2 && (capacity < wanted || used >= capacity / 4 * 3)
+        let is_crowded = used > capacity / 2 && (capacity < wanted || used >= capacity / 4 * 3);
+        is_crowded && capacity < self.context.options.journal_backlog_bytes_max
     }
 
     /// Returns whether the disk has enough space for a larger journal. This check does not apply when an entry needs a larger journal.

@@ -4,6 +4,7 @@
 
 mod announcer;
 mod broker_epoch;
+mod budget;
 mod checkpoint;
 mod cleaned_offsets;
 mod close;
@@ -53,7 +54,7 @@ pub use cold_reads::ColdReads;
 pub(crate) use context::Context;
 pub use erasures::ErasedTopic;
 pub use open::{LOCK_FILE, lock};
-pub use options::{DestageMode, LogDirOptions};
+pub use options::LogDirOptions;
 pub(crate) use pace::Pace;
 pub use report::RecoveryReport;
 pub(crate) use space_limits::SpaceLimits;

@@ -12,7 +12,8 @@ use protocol::Uuid;
 
 use super::announcer::Announcer;
 use super::broker_epoch::{self, BrokerEpoch};
-use super::context::{Budget, Context};
+use super::budget::Budget;
+use super::context::Context;
 use super::destager::Destager;
 use super::futures::copied_partition;
 use super::health::Health;

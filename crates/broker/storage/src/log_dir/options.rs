@@ -9,24 +9,16 @@ use crate::log::LogConfig;
 /// The journal can always grow to this size in bytes.
 const JOURNAL_BYTES_MIN: u64 = 4 * 1024 * 1024;
 
-/// How batches are written to the segments.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DestageMode {
-    /// Large writes bypass the page cache.
-    #[default]
-    Direct,
-    /// All writes use the page cache.
-    Buffered,
-}
-
 /// Settings of a log directory.
 #[derive(Clone, Debug)]
 pub struct LogDirOptions {
     /// Largest size of the journal in bytes (`yeoul.journal.bytes.max`).
     pub journal_bytes_max: u64,
+    /// A slow disk grows the journal only to this size, because its records are in memory too. Large appends and many logs grow it further.
+    pub journal_backlog_bytes_max: u64,
     /// Initial size of the journal in bytes.
     pub journal_bytes_min: u64,
-    /// Memory for batches that are also in segments, in bytes (`yeoul.tail.bytes.max`).
+    /// A flushed batch stays in memory until the directory has received this many bytes (`yeoul.tail.bytes.max`).
     pub tail_bytes_max: usize,
     /// When this many bytes wait for the journal or the segment writers, producers must wait.
     pub queue_bytes_max: usize,
@@ -38,8 +30,6 @@ pub struct LogDirOptions {
     pub checkpoint_bytes: u64,
     /// Longest time between an append and the next checkpoint.
     pub checkpoint_interval: Duration,
-    /// How batches are written to the segments.
-    pub destage: DestageMode,
     /// Opens the directory even if this many acknowledged records are lost. If more are lost, opening fails and changes no record.
     pub accepted_lost_records: u64,
     /// Renames the metadata log to a stray directory without reading it, and ignores its journal entries. Close the directory before it
@@ -53,13 +43,13 @@ impl Default for LogDirOptions {
     fn default() -> LogDirOptions {
         LogDirOptions {
             journal_bytes_max: 256 * 1024 * 1024,
+            journal_backlog_bytes_max: 96 * 1024 * 1024,
             journal_bytes_min: 4 * 1024 * 1024,
-            tail_bytes_max: 128 * 1024 * 1024,
+            tail_bytes_max: 64 * 1024 * 1024,
             queue_bytes_max: 32 * 1024 * 1024,
             large_write_bytes: None,
             checkpoint_bytes: 64 * 1024 * 1024,
             checkpoint_interval: Duration::from_secs(10),
-            destage: DestageMode::Direct,
             accepted_lost_records: 0,
             sets_metadata_log_aside: false,
             default_config: LogConfig::default(),

@@ -1,14 +1,16 @@
 //! The write speed of segments. Pure.
 //!
 //! After a large write, a disk delays the next synchronous write. Producers wait for the synchronous writes of the journal. So segments are
-//! written in small pieces with pauses between them, at a few times the journal's speed. There are no pauses if the journal is too fast for
-//! them or nearly full. Segments are then written in large pieces for the best throughput. For measurements, see
+//! flushed in small pieces with pauses between them, at a few times the journal's speed. There are no pauses if the journal is too fast for
+//! them or nearly full. Segments are then written in large pieces, which a checkpoint flushes. For measurements, see
 //! `docs/decisions/one-journal-and-a-memory-tail.md`.
 
 use std::time::Duration;
 
-/// Bytes of one write if there is time for pauses.
+/// The smallest piece if there is time for pauses.
 const PIECE_BYTES: usize = 128 * 1024;
+/// Pieces grow with the load, because each costs a flush.
+const PIECES_PER_SECOND: f64 = 100.0;
 /// The lowest write speed, in bytes per second.
 const SPEED_MIN: f64 = 40e6;
 /// The write speed of segments, relative to that of the journal.
@@ -56,9 +58,10 @@ impl Pace {
         (self.since, self.journal_bytes) = (now, journal_bytes);
     }
 
-    /// Returns the size of the next write, at most `bytes_max`.
-    pub(crate) fn piece_bytes(&self, bytes_max: usize) -> usize {
-        if self.pause_after(PIECE_BYTES).is_zero() { bytes_max } else { PIECE_BYTES.min(bytes_max) }
+    /// Returns the size of the next flushed piece, or `None` if there is no time for pauses.
+    pub(crate) fn piece_bytes(&self) -> Option<usize> {
+        let bytes = PIECE_BYTES.max((self.journal_speed / PIECES_PER_SECOND) as usize);
+        (!self.pause_after(PIECE_BYTES).is_zero()).then_some(bytes)
     }
 
     /// Returns the pause after a write. It is no longer than the pause after `PIECE_BYTES`.
@@ -95,16 +98,16 @@ mod tests {
 
     #[test]
     fn without_time_for_pauses_writes_are_large() {
-        assert_eq!(at(20_000_000).piece_bytes(1 << 20), PIECE_BYTES);
+        assert_eq!([0, 50_000_000].map(|speed| at(speed).piece_bytes()), [Some(PIECE_BYTES), Some(500_000)]);
         let fast = at(400_000_000);
-        assert_eq!((fast.pause_after(PIECE_BYTES), fast.piece_bytes(1 << 20)), (Duration::ZERO, 1 << 20));
+        assert_eq!((fast.pause_after(PIECE_BYTES), fast.piece_bytes()), (Duration::ZERO, None));
     }
 
     #[test]
     fn a_nearly_full_journal_leaves_no_time_for_pauses() {
         let mut pace = at(20_000_000);
         pace.note(Duration::from_millis(101), 0, RingFill { used: 96 * MIB, ..EMPTY });
-        assert_eq!((pace.pause_after(PIECE_BYTES), pace.piece_bytes(1 << 20)), (Duration::ZERO, 1 << 20));
+        assert_eq!((pace.pause_after(PIECE_BYTES), pace.piece_bytes()), (Duration::ZERO, None));
         pace.note(Duration::from_millis(102), 0, RingFill { used: 95 * MIB, ..EMPTY });
         assert!(pace.pause_after(PIECE_BYTES) > PAUSE_MIN);
     }

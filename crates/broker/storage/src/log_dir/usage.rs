@@ -17,7 +17,7 @@ pub struct LogDirUsage {
     pub journal_stalls: u64,
     /// Memory used by the tails of all logs.
     pub tail_used: usize,
-    /// Above this limit, the oldest batches are evicted from the tails.
+    /// The size of the window. Older batches leave the tails when they are flushed.
     pub tail_max: usize,
     /// Duration of each write that producers wait for, including the flush.
     pub journal_writes: HistogramReading,

@@ -47,6 +47,10 @@ pub(super) struct Todo {
 }
 
 impl Todo {
+    pub(super) fn forbids_pauses(&self) -> bool {
+        self.stopping || !self.waiters.is_empty() || !self.broken.is_empty()
+    }
+
     fn is_urgent(&self) -> bool {
         self.stopping
             || self.needs_space
@@ -182,10 +186,9 @@ impl Work {
 
     /// Waits for `pause`, but wakes early for urgent work.
     pub(super) fn pause_unless_urgent(&self, pause: Duration) {
-        let hurry = |todo: &Todo| todo.stopping || !todo.waiters.is_empty() || !todo.broken.is_empty();
         let end = uptime() + pause;
         let mut todo = self.todo.lock();
-        while !hurry(&todo) {
+        while !todo.forbids_pauses() {
             if self.changed.wait_until(&mut todo, end).timed_out() {
                 break;
             }

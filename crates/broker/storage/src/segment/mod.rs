@@ -15,7 +15,6 @@ mod markers;
 mod neighbors;
 mod open;
 mod ordered;
-mod page_cache;
 mod read;
 mod recover;
 mod repair;
@@ -175,8 +174,6 @@ struct State {
     /// `None` if not known yet.
     open_at_start: Option<OpenTransactions>,
     log_file: Option<Arc<dyn File>>,
-    /// End of the last eviction from the page cache.
-    evicted_bytes: u64,
     unchecked: Unchecked,
     /// Whether a batch outside of `unchecked` has no records.
     has_empty_batches: bool,
@@ -197,7 +194,6 @@ impl State {
             last_batch: None,
             open_at_start: None,
             log_file: None,
-            evicted_bytes: 0,
             unchecked: Unchecked::below(size),
             has_empty_batches: false,
             findings: None,

@@ -34,7 +34,7 @@ fn fill(running: &RunningLog, keys: &mut Keys, batches: u64, distinct: u64) {
 /// A follower that does not know this time copies its whole log again at the next gap.
 #[sim::test]
 fn a_log_knows_its_newest_timestamp_after_all_its_records_were_cleaned() {
-    let running = RunningLog::open(&SimDisk::new(), 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&SimDisk::new(), 1, NOW_MS, settings());
     let (log, mut keys) = (&running.log, Keys::default());
     fill(&running, &mut keys, 200, 10);
     let end_offset = running.clean_all()[0].end_offset;
@@ -45,35 +45,33 @@ fn a_log_knows_its_newest_timestamp_after_all_its_records_were_cleaned() {
 
 #[sim::test]
 fn a_cleaned_log_contains_the_last_value_of_each_key_even_after_a_restart() {
-    for direct in [false, true] {
-        let disk = SimDisk::new();
-        let mut keys = Keys::default();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(direct));
-        fill(&running, &mut keys, 200, 10);
-        let before = running.log.size_bytes();
-        let cleaned = running.clean_all();
-        assert_eq!((cleaned.len(), cleaned[0].first_dirty_offset, cleaned[0].keys), (1, 0, 10), "{cleaned:?}");
-        assert!(cleaned[0].end_offset > 550 && cleaned[0].bytes_after < cleaned[0].bytes_before / 10);
-        assert!(running.log.size_bytes() < before / 4);
-        assert_eq!(running.log.log_end_offset(), 600);
-        let read = read_records(&running.log);
-        assert!(read.len() < 60, "batches in memory are not read after the cleaning: {}", read.len());
-        keys.check(&running.log, "before a restart");
-        running.dir.close().expect("the disk works");
-        drop(running);
-        let running = RunningLog::open(&disk, 2, NOW_MS, settings(direct));
-        assert_eq!(read_records(&running.log), read);
-        keys.check(&running.log, "after a restart");
-        assert!(running.clean_all().is_empty(), "the cleaner checkpoint covers the whole log");
-        assert!(file_names(&disk).iter().all(|name| !name.ends_with(".deleted") && !name.ends_with(".swap")));
-    }
+    let disk = SimDisk::new();
+    let mut keys = Keys::default();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
+    fill(&running, &mut keys, 200, 10);
+    let before = running.log.size_bytes();
+    let cleaned = running.clean_all();
+    assert_eq!((cleaned.len(), cleaned[0].first_dirty_offset, cleaned[0].keys), (1, 0, 10), "{cleaned:?}");
+    assert!(cleaned[0].end_offset > 550 && cleaned[0].bytes_after < cleaned[0].bytes_before / 10);
+    assert!(running.log.size_bytes() < before / 4);
+    assert_eq!(running.log.log_end_offset(), 600);
+    let read = read_records(&running.log);
+    assert!(read.len() < 60, "batches in memory are not read after the cleaning: {}", read.len());
+    keys.check(&running.log, "before a restart");
+    running.dir.close().expect("the disk works");
+    drop(running);
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
+    assert_eq!(read_records(&running.log), read);
+    keys.check(&running.log, "after a restart");
+    assert!(running.clean_all().is_empty(), "the cleaner checkpoint covers the whole log");
+    assert!(file_names(&disk).iter().all(|name| !name.ends_with(".deleted") && !name.ends_with(".swap")));
 }
 
 #[sim::test]
 fn small_segments_are_merged_and_their_producer_snapshots_are_removed() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, &mut keys, 200, 10);
     let count = |suffix: &str| file_names(&disk).iter().filter(|name| name.ends_with(suffix)).count();
     let before = (count(".log"), count(".snapshot"));
@@ -93,7 +91,7 @@ fn tombstones_are_removed_after_the_retention_time() {
     let has_tombstone = |running: &RunningLog| read_records(&running.log).iter().any(|(_, key, _)| key == "gone");
     let mut now_ms = NOW_MS;
     for (round, expected) in [(0, true), (1, true), (2, false)] {
-        let running = RunningLog::open(&disk, round, now_ms, settings(false));
+        let running = RunningLog::open(&disk, round, now_ms, settings());
         if round == 0 {
             running.append(&mut keys, Compression::None, &[("gone".to_owned(), Some("x".to_owned()))]);
             running.append(&mut keys, Compression::None, &[("gone".to_owned(), None)]);
@@ -102,7 +100,7 @@ fn tombstones_are_removed_after_the_retention_time() {
         assert_eq!(running.clean_all().len(), 1);
         running.dir.close().expect("the disk works");
         drop(running);
-        let running = RunningLog::open(&disk, round + 10, now_ms, settings(false));
+        let running = RunningLog::open(&disk, round + 10, now_ms, settings());
         assert_eq!(has_tombstone(&running), expected, "round {round}");
         keys.check(&running.log, "tombstones");
         running.dir.close().expect("the disk works");
@@ -120,7 +118,7 @@ fn a_disk_failure_during_cleaning_takes_the_directory_offline_but_a_full_disk_do
     ] {
         let disk = SimDisk::new();
         let mut keys = Keys::default();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         fill(&running, &mut keys, 100, 10);
         fails(&disk, all, kind);
         assert_eq!(running.cleaner.clean_filthiest(), None);
@@ -135,7 +133,7 @@ fn a_disk_failure_during_cleaning_takes_the_directory_offline_but_a_full_disk_do
 fn with_a_small_map_the_log_is_cleaned_in_parts() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let tiny = CleanerSettings { dedupe_buffer_bytes: 0, load_factor: 0.2, ..settings(false) };
+    let tiny = CleanerSettings { dedupe_buffer_bytes: 0, load_factor: 0.2, ..settings() };
     let running = RunningLog::open(&disk, 1, NOW_MS, tiny);
     fill(&running, &mut keys, 300, 400);
     let cleaned = running.clean_all();
@@ -143,18 +141,18 @@ fn with_a_small_map_the_log_is_cleaned_in_parts() {
     assert!(cleaned.windows(2).all(|pair| pair[0].end_offset == pair[1].first_dirty_offset));
     running.dir.close().expect("the disk works");
     drop(running);
-    keys.check(&RunningLog::open(&disk, 2, NOW_MS, settings(false)).log, "in parts");
+    keys.check(&RunningLog::open(&disk, 2, NOW_MS, settings()).log, "in parts");
 }
 
 #[sim::test]
 fn a_reader_can_finish_reading_a_replaced_file() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, &mut keys, 100, 10);
     running.dir.close().expect("the disk works");
     drop(running);
-    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
     fill(&running, &mut keys, 1, 10);
     let request = ReadRequest { offset: 0, max_bytes: 1 << 20, min_one_batch: true, up_to: ReadLimit::LogEnd };
     let SliceData::File { file, position, len, .. } = running.log.read(request).expect("it exists").data else {
@@ -173,7 +171,7 @@ fn a_reader_can_finish_reading_a_replaced_file() {
 fn recovered_segments_are_not_flushed_after_they_were_replaced() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, &mut keys, 100, 10);
     disk.kill();
     drop(running);
@@ -181,7 +179,7 @@ fn recovered_segments_are_not_flushed_after_they_were_replaced() {
     for name in file_names(&disk).iter().filter(|name| name.ends_with(".snapshot")) {
         disk.remove_file(&Path::new(DIR).join("t-0").join(name)).expect("it exists");
     }
-    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
     assert_eq!(running.clean_all().len(), 1);
     wait_until("the files are removed", || file_names(&disk).iter().all(|name| !name.ends_with(".deleted")));
     fill(&running, &mut keys, 1, 10);
@@ -192,7 +190,7 @@ fn recovered_segments_are_not_flushed_after_they_were_replaced() {
 fn deleted_logs_and_logs_that_are_no_longer_compacted_are_not_cleaned() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, &mut keys, 100, 10);
     running.log.update_config(storage::LogConfig { compacted: false, ..compacted() });
     assert_eq!(running.cleaner.clean_filthiest(), None);
@@ -207,7 +205,7 @@ fn deleted_logs_and_logs_that_are_no_longer_compacted_are_not_cleaned() {
 fn a_full_disk_delays_cleaning_without_a_loss() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, &mut keys, 100, 10);
     disk.fail_writes(".cleaned", io::ErrorKind::StorageFull);
     assert_eq!(running.cleaner.clean_filthiest(), None);
@@ -222,7 +220,7 @@ fn a_full_disk_delays_cleaning_without_a_loss() {
 fn readers_and_writers_continue_during_a_cleaning() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let busy = CleanerSettings { threads: 2, backoff: Duration::from_millis(1), ..settings(false) };
+    let busy = CleanerSettings { threads: 2, backoff: Duration::from_millis(1), ..settings() };
     let running = RunningLog::open(&disk, 1, NOW_MS, busy);
     running.cleaner.start().expect("threads");
     let (log, done) = (running.log.clone(), Arc::new(AtomicBool::new(false)));
@@ -252,12 +250,12 @@ fn readers_and_writers_continue_during_a_cleaning() {
 fn readers_wait_if_the_old_file_is_removed_before_the_new_one_is_in_place() {
     let disk = SimDisk::new();
     let mut keys = Keys::default();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, &mut keys, 100, 10);
     // After this, no data is in memory and no file is open.
     running.dir.close().expect("the disk works");
     drop(running);
-    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
     let hold = disk.hold_writes(".swap");
     let cleaner = running.cleaner.clone();
     let cleaning = spawn("cleaner", move || cleaner.clean_filthiest()).expect("a thread");
@@ -302,12 +300,12 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec(step, 1..250)
 }
 
-fn run_steps(steps: Vec<Step>, seed: u64, direct: bool) {
+fn run_steps(steps: Vec<Step>, seed: u64) {
     let disk = SimDisk::new();
     let random = SeededRandom::new(seed);
     let mut keys = Keys::default();
     let mut now_ms = NOW_MS;
-    let mut running = RunningLog::open(&disk, random.next_u64(), now_ms, settings(direct));
+    let mut running = RunningLog::open(&disk, random.next_u64(), now_ms, settings());
     for (number, step) in steps.into_iter().enumerate() {
         match step {
             Step::Append { keys: chosen, tombstones, codec } => {
@@ -328,7 +326,7 @@ fn run_steps(steps: Vec<Step>, seed: u64, direct: bool) {
                 }
                 drop(running);
                 now_ms += 9 * 60 * 60 * 1000;
-                running = RunningLog::open(&disk, random.next_u64(), now_ms, settings(direct));
+                running = RunningLog::open(&disk, random.next_u64(), now_ms, settings());
             }
         }
         keys.check(&running.log, &format!("step {number}"));
@@ -338,15 +336,15 @@ fn run_steps(steps: Vec<Step>, seed: u64, direct: bool) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn every_key_keeps_its_last_value(steps in steps(), seed in any::<u64>(), direct in any::<bool>()) {
-        sim::Schedule::run(seed, 8, || run_steps(steps, seed, direct));
+    fn every_key_keeps_its_last_value(steps in steps(), seed in any::<u64>()) {
+        sim::Schedule::run(seed, 8, || run_steps(steps, seed));
     }
 }
 
 #[sim::test]
 fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     for leader_epoch in [3, 4, 6, 7] {
         running.log.become_leader(leader_epoch).unwrap();
         for _ in 0..30 {
@@ -380,7 +378,7 @@ fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
 fn an_opened_log_keeps_expired_tombstones_until_it_knows_that_all_replicas_are_in_sync() {
     for are_in_sync in [false, true] {
         let (disk, mut keys) = (SimDisk::new(), Keys::default());
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         running.append(&mut keys, Compression::None, &[("deleted".to_owned(), None)]);
         fill(&running, &mut keys, 30, 10);
         running.clean_all();
@@ -393,7 +391,7 @@ fn an_opened_log_keeps_expired_tombstones_until_it_knows_that_all_replicas_are_i
         if are_in_sync {
             log.set_all_in_sync(true);
         }
-        assert!(storage::Cleaner::new(host, vec![dir.clone()], || settings(false)).clean_filthiest().is_some());
+        assert!(storage::Cleaner::new(host, vec![dir.clone()], settings).clean_filthiest().is_some());
         assert_eq!(read_records(&log).iter().any(|(_, key, _)| key == "deleted"), !are_in_sync);
     }
 }

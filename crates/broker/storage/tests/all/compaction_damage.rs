@@ -67,20 +67,18 @@ fn unreadable(cleaned: &[Cleaned]) -> Vec<(i64, usize)> {
 
 #[sim::test]
 fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
-    for direct in [false, true] {
-        let disk = SimDisk::new();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(direct));
-        fill(&running, 0..100);
-        damage(&disk, "value-0005", 20);
-        let damaged = read(&disk, FIRST);
-        assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
-        fill(&running, 100..200);
-        assert_eq!(running.clean_all().len(), 1);
-        assert_eq!(running.log.holes().pop(), Some(5..6));
-        let bytes = log_bytes(&disk);
-        assert_eq!(read(&disk, FIRST), damaged);
-        assert!(!holds(&bytes, b"value-0030") && !holds(&bytes, b"value-0100"));
-    }
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
+    fill(&running, 0..100);
+    damage(&disk, "value-0005", 20);
+    let damaged = read(&disk, FIRST);
+    assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
+    fill(&running, 100..200);
+    assert_eq!(running.clean_all().len(), 1);
+    assert_eq!(running.log.holes().pop(), Some(5..6));
+    let bytes = log_bytes(&disk);
+    assert_eq!(read(&disk, FIRST), damaged);
+    assert!(!holds(&bytes, b"value-0030") && !holds(&bytes, b"value-0100"));
 }
 
 /// The cleaned offset would pass its keys, so that its tombstones would vanish without their values.
@@ -88,7 +86,7 @@ fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
 fn a_segment_whose_checksum_fails_only_once_is_not_skipped() {
     let disk = SimDisk::new();
     let running =
-        RunningLog::open(&disk, 1, NOW_MS, storage::CleanerSettings { bytes_per_second: 100.0, ..settings(false) });
+        RunningLog::open(&disk, 1, NOW_MS, storage::CleanerSettings { bytes_per_second: 100.0, ..settings() });
     fill(&running, 0..100);
     damage(&disk, "value-0005", 20);
     let size_bytes = read(&disk, FIRST).len() as u64;
@@ -107,7 +105,7 @@ fn a_segment_with_a_damaged_batch_length_is_kept_and_the_others_are_compacted() 
     // The distances of the length, the offset and the format of a batch from its value.
     for distance in [-63, -71, -55] {
         let disk = SimDisk::new();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         fill(&running, 0..100);
         damage(&disk, "value-0005", distance);
         let before = read(&disk, FIRST);
@@ -133,7 +131,7 @@ fn undecodable() -> Bytes {
 #[sim::test]
 fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_return() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     let unreadable_batch = undecodable();
     let internal = AppendInfo { origin: Origin::Coordinator, ..info() };
     running.log.append(unreadable_batch.clone(), internal).expect("the append succeeds");
@@ -147,7 +145,7 @@ fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_ret
     assert_eq!(unreadable(&running.clean_all()), [(0, 1)]);
     // The first cleaning sets the delete horizon of the tombstone. The second one happens after it.
     let later = NOW_MS + 3 * Duration::from_secs(86_400).as_millis() as i64;
-    let cleaner = Cleaner::new(host_at(&disk, 2, later), vec![running.dir.clone()], || settings(false));
+    let cleaner = Cleaner::new(host_at(&disk, 2, later), vec![running.dir.clone()], settings);
     fill("k3");
     while cleaner.clean_filthiest().is_some() {}
     let bytes = log_bytes(&disk);
@@ -160,7 +158,7 @@ fn tombstones_after_an_unreadable_batch_are_kept_so_that_deleted_keys_do_not_ret
 fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
     for (closes, is_missing) in [(false, false), (false, true), (true, false), (true, true)] {
         let disk = SimDisk::new();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         fill(&running, 0..100);
         running.clean_all();
         let before = read_records(&running.log);
@@ -177,7 +175,7 @@ fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
         }
         .unwrap();
         for seed in 2..4 {
-            let running = RunningLog::open(&disk, seed, NOW_MS, settings(false));
+            let running = RunningLog::open(&disk, seed, NOW_MS, settings());
             assert!(read_records(&running.log) == before, "closed: {closes}, missing: {is_missing}");
             running.dir.checkpoint().unwrap();
             disk.kill();
@@ -188,21 +186,21 @@ fn a_compacted_log_survives_the_loss_of_its_recovery_point() {
 #[sim::test]
 fn records_that_replace_truncated_records_are_dirty() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..100);
     running.clean_all();
     support::truncate(&running.log, 0).unwrap();
     fill(&running, 0..150);
     disk.kill();
     drop(running);
-    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
     assert_eq!(running.clean_all()[0].first_dirty_offset, 0);
 }
 
 #[sim::test]
 fn a_truncation_cancels_a_running_cleaning() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..100);
     let before = read_records(&running.log);
     let (hold, cleaner) = (disk.hold_writes(".cleaned"), running.cleaner.clone());
@@ -219,7 +217,7 @@ fn a_truncation_cancels_a_running_cleaning() {
 fn a_compacted_log_survives_an_empty_or_outdated_recovery_point() {
     for text in ["", "0\n1\nt 0 10\n"] {
         let disk = SimDisk::new();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         fill(&running, 0..100);
         running.clean_all();
         let before = read_records(&running.log);
@@ -227,7 +225,7 @@ fn a_compacted_log_survives_an_empty_or_outdated_recovery_point() {
         drop(running);
         let file = Path::new(DIR).join("recovery-point-offset-checkpoint");
         storage::files::store_whole(&disk, &file, text.as_bytes()).unwrap();
-        assert!(read_records(&RunningLog::open(&disk, 2, NOW_MS, settings(false)).log) == before, "{text:?}");
+        assert!(read_records(&RunningLog::open(&disk, 2, NOW_MS, settings()).log) == before, "{text:?}");
     }
 }
 
@@ -235,7 +233,7 @@ fn a_compacted_log_survives_an_empty_or_outdated_recovery_point() {
 #[sim::test]
 fn a_start_without_snapshots_keeps_the_start_of_an_epoch_whose_first_records_are_compacted() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     let append = |leader_epoch, key: &[u8]| {
         let batch = BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(key), Some(&[0; 500]), &[]).build();
         running.log.append(batch, AppendInfo { leader_epoch, ..info() }).unwrap().position.wait().unwrap();
@@ -256,7 +254,7 @@ fn a_start_without_snapshots_keeps_the_start_of_an_epoch_whose_first_records_are
 fn a_new_log_does_not_inherit_the_cleaned_offset_of_a_deleted_one() {
     let disk = SimDisk::new();
     for seed in 1..4 {
-        let running = RunningLog::open(&disk, seed, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, seed, NOW_MS, settings());
         if seed == 2 {
             // The first attempt to store the file meets a full disk.
             disk.fail_writes("cleaner-offset-checkpoint", std::io::ErrorKind::StorageFull);
@@ -275,7 +273,7 @@ fn a_new_log_does_not_inherit_the_cleaned_offset_of_a_deleted_one() {
 #[sim::test]
 fn a_segment_whose_last_batch_has_a_flipped_offset_is_kept_unchanged() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..100);
     let whole = read(&disk, FIRST);
     let (_, last) = protocol::records::Batches::new(&whole).last().unwrap().unwrap();
@@ -289,7 +287,7 @@ fn a_segment_whose_last_batch_has_a_flipped_offset_is_kept_unchanged() {
 fn compaction_relies_on_no_marker_that_a_power_failure_can_remove() {
     for seed in 0..8 {
         let disk = SimDisk::new();
-        let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         running.log.update_config(storage::LogConfig { ack_from_memory: true, ..compacted() });
         let append =
             |batch, origin| running.log.append(batch, AppendInfo { origin, ..info() }).unwrap().position.wait();
@@ -303,7 +301,7 @@ fn compaction_relies_on_no_marker_that_a_power_failure_can_remove() {
         assert!(!running.clean_all().is_empty());
         disk.lose_power(&host::sim::SeededRandom::new(seed));
         drop(running);
-        let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, 2, NOW_MS, settings());
         assert!(
             running.log.oldest_open_transaction().is_none(),
             "seed {seed}: the older value is gone, and the newer one is open"
@@ -314,7 +312,7 @@ fn compaction_relies_on_no_marker_that_a_power_failure_can_remove() {
 #[sim::test]
 fn without_a_recovery_point_the_lost_end_of_an_unflushed_segment_is_no_gap_of_compaction() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     running.log.update_config(storage::LogConfig { ack_from_memory: true, ..compacted() });
     fill(&running, 0..100);
     assert!(!running.clean_all().is_empty());
@@ -329,7 +327,7 @@ fn without_a_recovery_point_the_lost_end_of_an_unflushed_segment_is_no_gap_of_co
     let (lost, last) = protocol::records::Batches::new(&bytes).last().unwrap().unwrap();
     storage::files::store_whole(&disk, unflushed, &bytes[..bytes.len() - last.len()]).unwrap();
     disk.remove_file(&Path::new(DIR).join("recovery-point-offset-checkpoint")).unwrap();
-    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
     assert_eq!(running.log.log_end_offset(), lost.base_offset);
     assert!(read_records(&running.log).iter().eq(before.iter().filter(|(offset, ..)| *offset < lost.base_offset)));
     assert_eq!(disk.files(".saved").len(), 1);

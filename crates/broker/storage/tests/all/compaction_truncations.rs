@@ -26,7 +26,7 @@ fn fill(running: &RunningLog, offsets: Range<i64>) {
 }
 
 fn filled(disk: &SimDisk) -> RunningLog {
-    let running = RunningLog::open(disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(disk, 1, NOW_MS, settings());
     fill(&running, 0..60);
     running
 }
@@ -105,14 +105,14 @@ fn a_follower_notices_a_cleaning_that_ended_without_a_cleaned_offset() {
 #[sim::test]
 fn the_uncommitted_records_of_a_log_without_a_role_replace_nothing() {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..20);
     running.log.lead_followers(info().leader_epoch).unwrap();
     fill(&running, 20..60);
     running.dir.close().unwrap();
     drop(running);
     let (dir, log) = open_at(&disk, DIR);
-    let cleaner = storage::Cleaner::new(host_at(&disk, 3, NOW_MS), vec![dir], || settings(false));
+    let cleaner = storage::Cleaner::new(host_at(&disk, 3, NOW_MS), vec![dir], settings);
     assert!(cleaner.clean_filthiest().is_some());
     assert_eq!(read_records(&log).len(), 60);
 }
@@ -157,7 +157,7 @@ fn a_crash_does_not_undo_a_cleaning_that_follows_a_truncation() {
     let options = LogDirOptions { journal_bytes_min: 1 << 20, checkpoint_bytes: 1 << 20, ..small_options() };
     let dir = LogDir::open(host_at(&disk, 1, NOW_MS), Path::new(DIR), options).unwrap().0;
     let log = dir.lead_log(&id("t", 0), compacted()).unwrap();
-    let cleaner = storage::Cleaner::new(host_at(&disk, 1, NOW_MS), vec![dir.clone()], || settings(false));
+    let cleaner = storage::Cleaner::new(host_at(&disk, 1, NOW_MS), vec![dir.clone()], settings);
     let running = RunningLog { dir, log, cleaner };
     fill(&running, 0..6);
     support::truncate(&running.log, 5).unwrap();
@@ -170,7 +170,7 @@ fn a_crash_does_not_undo_a_cleaning_that_follows_a_truncation() {
     disk.kill();
     drop(running);
     disk.heal();
-    let running = RunningLog::open(&disk, 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 2, NOW_MS, settings());
     assert!(read_records(&running.log) == records);
     running.dir.checkpoint().unwrap();
     running.clean_all();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use host::sim::{DiskSpeed, SeededRandom, SimDisk};
 use host::threads::{sleep, spawn};
-use host::{AlignedBuffer, Disk, Host, OpenMode, RealDisk};
+use host::{Disk, Host, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 use sim::Schedule;
@@ -84,29 +84,21 @@ fn bytes_from_disk(read: impl FnOnce()) -> u64 {
     total() - before
 }
 
-/// Returns how much less an ordinary read of a file fetches from the disk than a direct read.
-fn cached_bytes(path: &Path) -> u64 {
-    let file = RealDisk.open(path, OpenMode::Read).expect("the file exists");
-    let mut buffer = AlignedBuffer::zeroed(16 << 20);
-    let mut read = |file: &dyn host::File| {
-        bytes_from_disk(|| assert!(file.read_at(buffer.as_mut_slice(), 0).expect("the disk works") > 0))
-    };
-    let uncached = read(&*file);
-    file.direct().map_or(0, |direct| read(&*direct)).saturating_sub(uncached)
-}
-
 #[test]
-fn a_checkpoint_evicts_the_flushed_records_from_the_page_cache() {
-    for ack_from_memory in [false, true] {
-        // The usual temporary directory can be a tmpfs, which evicts nothing.
+fn late_readers_find_the_flushed_records_in_the_page_cache() {
+    for (large_write_bytes, ack_from_memory) in [(LARGE_BYTES, false), (LARGE_BYTES, true), (usize::MAX, false)] {
+        // The usual temporary directory can be a tmpfs, which has no disk.
         let folder = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
-        let options = LogDirOptions { large_write_bytes: Some(LARGE_BYTES), ..LogDirOptions::default() };
+        let options =
+            LogDirOptions { large_write_bytes: Some(large_write_bytes), tail_bytes_max: 0, ..LogDirOptions::default() };
         let (dir, _) = LogDir::open(Host::real(), folder.path(), options).unwrap();
         let log = dir.lead_log(&id("t", 0), LogConfig { ack_from_memory, ..LogConfig::default() }).unwrap();
-        append_all(&log, &numbered(0..16, 500_000));
+        append_all(&log, &numbered(0..8, 500_000));
         dir.checkpoint().unwrap();
-        let cached_bytes = cached_bytes(&log.dir().join("00000000000000000000.log"));
-        assert!(cached_bytes <= 2 << 20, "{cached_bytes} bytes are cached, ack_from_memory={ack_from_memory}");
+        assert!(log.is_cold(7));
+        let read_bytes = bytes_from_disk(|| (0..4).for_each(|_| assert_eq!(read_all(&log, 0).len(), 8)));
+        // The kernel is free to evict some pages.
+        assert!(read_bytes < 2_000_000, "{read_bytes} bytes from disk: {large_write_bytes}, {ack_from_memory}");
         dir.close().unwrap();
     }
 }

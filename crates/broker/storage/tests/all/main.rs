@@ -38,7 +38,7 @@ mod segment_model;
 mod sharing;
 mod slow_disk;
 mod support;
-mod tail_readers;
+mod tail_window;
 mod tiered;
 mod topic_ids;
 mod transaction_proofs;

@@ -19,7 +19,7 @@ const FIRST_MS: i64 = 1_500_000_000_000;
 /// Creates a disk with this segment, as after a clean shutdown.
 fn disk() -> SimDisk {
     let disk = SimDisk::new();
-    let running = RunningLog::open(&disk, 1, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     running.append(&mut Keys::default(), Compression::None, &vec![("k".to_owned(), None); END as usize]);
     running.dir.close().expect("the disk works");
     drop(running);
@@ -55,7 +55,7 @@ fn rows() -> Vec<(i64, String, Value)> {
 fn old_messages_are_returned_unchanged_and_new_records_can_follow() {
     let disk = disk();
     for seed in 2..5 {
-        let running = RunningLog::open(&disk, seed, NOW_MS, settings(false));
+        let running = RunningLog::open(&disk, seed, NOW_MS, settings());
         let stored: Vec<u8> = read_all(&running.log, 0).into_iter().flat_map(|(_, batch)| batch).collect();
         assert!(stored.starts_with(SEGMENT));
         assert_eq!(read_records(&running.log)[..END as usize], rows());
@@ -71,7 +71,7 @@ fn old_messages_are_returned_unchanged_and_new_records_can_follow() {
 
 #[sim::test]
 fn an_old_message_is_found_by_its_timestamp() {
-    let running = RunningLog::open(&disk(), 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk(), 2, NOW_MS, settings());
     let at = |ms| {
         let found = running.log.offset_for_timestamp(OffsetSpec::Timestamp(FIRST_MS + ms)).expect("it exists");
         found.map(|found| (found.offset, found.timestamp - FIRST_MS))
@@ -84,28 +84,26 @@ fn an_old_message_is_found_by_its_timestamp() {
 
 #[sim::test]
 fn compaction_converts_old_messages_to_the_current_format() {
-    for direct in [false, true] {
-        let running = RunningLog::open(&disk(), 2, NOW_MS, settings(direct));
-        let mut keys = Keys { appended: rows() };
-        for number in 0..60 {
-            running.append(&mut keys, Compression::None, &[("k1".to_owned(), Some(format!("{number:060}")))]);
-        }
-        running.dir.checkpoint().expect("the disk works");
-        let cleaned = running.clean_all();
-        assert!(cleaned.iter().all(|cleaned| cleaned.unreadable.is_none()), "{cleaned:?}");
-        keys.check(&running.log, "after compaction");
-        let read = read_all(&running.log, 0);
-        assert!(read.iter().all(|(_, batch)| !BatchHeader::parse(batch).expect("a batch").is_legacy()));
-        let first = records(&read[0].1, 1 << 20).expect("records").next().expect("one").expect("a record");
-        assert_eq!((first.offset, first.timestamp), (12, FIRST_MS + 12));
+    let running = RunningLog::open(&disk(), 2, NOW_MS, settings());
+    let mut keys = Keys { appended: rows() };
+    for number in 0..60 {
+        running.append(&mut keys, Compression::None, &[("k1".to_owned(), Some(format!("{number:060}")))]);
     }
+    running.dir.checkpoint().expect("the disk works");
+    let cleaned = running.clean_all();
+    assert!(cleaned.iter().all(|cleaned| cleaned.unreadable.is_none()), "{cleaned:?}");
+    keys.check(&running.log, "after compaction");
+    let read = read_all(&running.log, 0);
+    assert!(read.iter().all(|(_, batch)| !BatchHeader::parse(batch).expect("a batch").is_legacy()));
+    let first = records(&read[0].1, 1 << 20).expect("records").next().expect("one").expect("a record");
+    assert_eq!((first.offset, first.timestamp), (12, FIRST_MS + 12));
 }
 
 #[sim::test]
 fn a_copy_of_old_messages_has_the_same_offsets() {
-    let running = RunningLog::open(&disk(), 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk(), 2, NOW_MS, settings());
     let copies = SimDisk::new();
-    let other = RunningLog::open(&copies, 3, NOW_MS, settings(false));
+    let other = RunningLog::open(&copies, 3, NOW_MS, settings());
     let (mut offset, copy) = (0, &other.log);
     while let Some(records) = running.log.read_acknowledged(offset).expect("it exists") {
         let position = copy.append_copy(&records).expect("the append succeeds");
@@ -114,7 +112,7 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
     }
     assert_eq!(read_records(copy), rows());
     drop(other);
-    let again = RunningLog::open(&copies, 4, NOW_MS, settings(false));
+    let again = RunningLog::open(&copies, 4, NOW_MS, settings());
     let log = again.dir.log(&TopicPartition::new("t", 0)).expect("it exists");
     assert_eq!((log.log_start_offset(), log.id()), (0, &id("t", 0)));
     assert_eq!(read_records(&log), rows());
@@ -122,7 +120,7 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
 
 #[sim::test]
 fn old_messages_are_exported_unchanged() {
-    let running = RunningLog::open(&disk(), 2, NOW_MS, settings(false));
+    let running = RunningLog::open(&disk(), 2, NOW_MS, settings());
     let export = |offsets| crate::exports::export(&running.log, offsets).unwrap().0;
     assert_eq!([export(0..4), export(4..END)].concat(), SEGMENT);
 }

@@ -27,7 +27,7 @@ fn scheduled(test: impl FnOnce(&SimDisk) + Send + 'static) {
 }
 
 fn start(disk: &SimDisk) -> RunningLog {
-    RunningLog::open(disk, 1, NOW_MS, settings(false))
+    RunningLog::open(disk, 1, NOW_MS, settings())
 }
 
 fn append(log: &Arc<Log>, batch: Bytes) {

@@ -8,8 +8,8 @@ use super::pace::{Observation, Pace};
 use crate::group::LagHistory;
 use crate::topic::distance;
 use crate::{
-    Commit, Group, GroupPartition, GroupReading, GroupTopic, GroupType, Lag, Lookup, Partition, Progress, Reading,
-    Reason, Sample, ShareOffset, Topic,
+    Commit, Group, GroupPartition, GroupReading, GroupTopic, GroupType, Lag, Lookup, Partition, Progress, ReadSource,
+    Reading, Reason, Sample, ShareOffset, Topic,
 };
 
 /// A message this close to the end of its log may belong to an open transaction.
@@ -198,6 +198,12 @@ fn draft_partition(
     let pace = claim.commit.map(|commit| Pace::next(earlier, commit, was_idle, at));
     let offsets = claim.commit.zip(partition.log);
     let position = offsets.map(|(commit, log)| commit.offset.max(log.first_offset));
+    let reads_from = position.map(|position| match claim.member {
+        _ if position >= partition.memory_offset => ReadSource::Tail,
+        // A member fetches ahead of its commits, so it can still be in the tail.
+        Some(_) => partition.read_source,
+        None => ReadSource::PageCacheOrDisk,
+    });
     let mut read = GroupPartition {
         partition: claim.partition,
         lag: Lag::Unknown { reason: Reason::NotMeasuredYet },
@@ -208,10 +214,8 @@ fn draft_partition(
         start_offset: claim.share.and_then(|share| share.start_offset),
         is_unanswered: claim.share.is_some_and(|share| share.start_offset.is_none()),
         committed_ms: claim.commit.filter(|_| claim.share.is_none()).map(|commit| commit.at_ms),
-        // A member fetches ahead of its commits, and the leader releases the records in between.
-        reads_from_disk: position.map(|position| {
-            position < partition.memory_offset && !(claim.member.is_some() && partition.is_read_from_memory)
-        }),
+        reads_from,
+        reads_from_disk: reads_from.map(|source| source > ReadSource::PageCache),
         member: claim.member,
         pace: pace.map(|(pace, _)| pace),
         position: position.unwrap_or(-1),

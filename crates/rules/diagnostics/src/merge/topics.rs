@@ -127,8 +127,8 @@ fn merge_partition(
             (baseline.and_then(|baseline| rates(baseline, log.counters, seconds)).or(earlier), Some(log.counters))
         }
     };
-    let (memory_offset, is_read_from_memory) = (log.memory_offset, log.is_read_from_memory);
-    Partition { log: Some(log.extent), traffic, baseline, memory_offset, is_read_from_memory, ..unreported }
+    let (memory_offset, read_source) = (log.memory_offset, log.read_source);
+    Partition { log: Some(log.extent), traffic, baseline, memory_offset, read_source, ..unreported }
 }
 
 /// Returns `None` if a counter began again, as it does when a replica moves to another log directory.

@@ -225,8 +225,7 @@ fn properties(id: u16, first_port: u16, has_witness: bool) -> String {
          # These values are smaller than the defaults, so that experiments are quick and all nodes fit on one machine.\n\
          leader.imbalance.check.interval.seconds=15\n\
          group.initial.rebalance.delay.ms=0\n\
-         offsets.topic.num.partitions=3\n\
-         yeoul.tail.bytes.max=134217728\n"
+         offsets.topic.num.partitions=3\n"
     )
 }
 

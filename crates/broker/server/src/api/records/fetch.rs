@@ -549,7 +549,6 @@ impl Fetch {
                 return None;
             }
         };
-        partition.log.note_reader(self.call.peer.address, slice.end_offset().unwrap_or(target.requested.fetch_offset));
         // As in Kafka, the bytes for followers do not count as consumed.
         meter.fetched(if self.bounds.up_to == ReadLimit::Shared { 0 } else { slice.data.len() });
         let in_file = match &slice.data {

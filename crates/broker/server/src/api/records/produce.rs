@@ -47,7 +47,7 @@ pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) ->
         Err(error) => return Started::Done(Done::Close(error.into())),
     };
     call.throttle.iter().for_each(|throttle| throttle.charge_bytes(call.request_bytes));
-    let records = records::take(&mut request, frame);
+    let records = records::take(&mut request, frame, broker.node.config.load().node.log_dirs.len());
     let mut work = Work::new(broker, &call, request, records);
     if !work.needs_coordinator() {
         work.append(None);

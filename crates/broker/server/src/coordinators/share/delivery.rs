@@ -319,7 +319,6 @@ impl Delivery {
     async fn window_at(&self, broker: &Broker, offset: i64, up_to: ReadLimit) -> Result<Arc<Window>, ErrorCode> {
         let now_ms = broker.node.host.clock.uptime_ms();
         let partition = self.partition();
-        partition.log.note_reader(&self.key, offset);
         let permit = {
             let mut state = self.state.lock();
             if let Some(window) =

@@ -95,7 +95,7 @@ impl Preparation<'_> {
 
     fn log_dir_options(&self) -> LogDirOptions {
         let memory = MemoryShares::of(host::memory_bytes());
-        log_settings::of_directory(self.config, self.options.destage, &self.options.log_dirs, memory)
+        log_settings::of_directory(self.config, &self.options.log_dirs, memory)
     }
 
     /// Learns the cluster id from the other controllers.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use diagnostics::{
-    Condition, Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, Reading, Retention,
-    TierExtent, TopicReading, WitnessDisk,
+    Condition, Counters, DiskReading, DiskState, LARGEST_TOPICS, LogExtent, LogReading, Process, ReadSource, Reading,
+    Retention, TierExtent, TopicReading, WitnessDisk,
 };
 use host::Clock;
 use protocol::ApiKey;
@@ -162,7 +162,7 @@ fn read_log(led: &Partition, local_bytes: u64, waiting_since_ms: Option<i64>, no
             in_memory_since_ms,
         },
         memory_offset,
-        is_read_from_memory: reads.tail_bytes > 0 && reads.page_cache_bytes + reads.disk_bytes == 0,
+        read_source: ReadSource::slowest(reads.tail_bytes, reads.page_cache_bytes, reads.disk_bytes),
         counters: Counters {
             messages: counts.records_in,
             produced_bytes: counts.bytes_in,

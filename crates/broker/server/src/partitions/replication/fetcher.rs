@@ -279,7 +279,7 @@ impl Fetcher {
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let sizes = partitions.map(|data| data.records.len());
         let frame_bytes = sizes.clone().sum();
-        let mut small_parts = SmallParts::new(frame_bytes, sizes);
+        let mut small_parts = SmallParts::new(frame_bytes, sizes, self.node.config.load().node.log_dirs.len());
         if let Some(rate) = self.throttled_rate() {
             let now = self.node.host.clock.monotonic();
             self.replicas.follower_quota.lock().record(self.id, now, rate, frame_bytes);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use host::sim::SeededRandom;
 use protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use server::ServerOptions;
-use storage::{DestageMode, LogDirOptions};
+use storage::LogDirOptions;
 
 use crate::history::Cleanup;
 use crate::world::DATA;
@@ -237,6 +237,7 @@ fn random_options(random: &SeededRandom, needs_checkpoints: bool) -> ServerOptio
         checkpoint_interval: Duration::from_millis(any_of(random, intervals_ms)),
         ..LogDirOptions::default()
     };
-    let destage = any_of(random, &[DestageMode::Direct, DestageMode::Direct, DestageMode::Buffered]);
-    ServerOptions { destage, log_dirs, ..ServerOptions::default() }
+    let journal_backlog_bytes_max = any_of(random, &[96 << 20, 96 << 20, 1 << 20]);
+    let log_dirs = LogDirOptions { journal_backlog_bytes_max, ..log_dirs };
+    ServerOptions { log_dirs, ..ServerOptions::default() }
 }

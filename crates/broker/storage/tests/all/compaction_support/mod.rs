@@ -118,6 +118,6 @@ pub fn file_names(disk: &SimDisk) -> Vec<String> {
     entries.into_iter().map(|entry| entry.name).collect()
 }
 
-pub fn settings(direct: bool) -> CleanerSettings {
-    CleanerSettings { direct, ..CleanerSettings::default() }
+pub fn settings() -> CleanerSettings {
+    CleanerSettings::default()
 }

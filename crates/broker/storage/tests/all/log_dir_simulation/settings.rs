@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use host::sim::{DiskSpeed, SeededRandom};
-use storage::{CleanerSettings, CompactionRules, DestageMode, LogConfig, LogDirOptions, RetentionRules};
+use storage::{CleanerSettings, CompactionRules, LogConfig, LogDirOptions, RetentionRules};
 
 /// Random choices.
 pub trait Choose {
@@ -36,7 +36,7 @@ pub fn log_dir_options(random: &SeededRandom) -> LogDirOptions {
         large_write_bytes: random.one_of(&[Some(1), Some(1_000), Some(6_000), Some(usize::MAX), None]),
         checkpoint_bytes: random.one_of(&[1_000, 32 << 10, 64 << 20]),
         checkpoint_interval: Duration::from_millis(random.one_of(&[5, 200, 10_000])),
-        destage: random.one_of(&[DestageMode::Direct, DestageMode::Buffered]),
+        journal_backlog_bytes_max: random.one_of(&[96 << 20, 128 << 10]),
         accepted_lost_records: 0,
         sets_metadata_log_aside: false,
         default_config: LogConfig { index_interval_bytes, ..LogConfig::default() },
@@ -68,7 +68,7 @@ pub fn cleaner(random: &SeededRandom) -> CleanerSettings {
     CleanerSettings {
         dedupe_buffer_bytes: random.one_of(&[400, 1 << 16]),
         io_buffer_bytes: random.one_of(&[4_096, 1 << 16]),
-        direct: random.one_in(2),
+        load_factor: if random.one_in(2) { 0.9 } else { 0.8 },
         ..CleanerSettings::default()
     }
 }

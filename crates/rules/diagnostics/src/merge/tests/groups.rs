@@ -1,7 +1,7 @@
 //! Lag, forecasts and diagnoses of groups.
 
 use super::*;
-use crate::{Group, GroupType, ShareOffset, Sharing, SharingKind, Side};
+use crate::{Group, GroupType, ReadSource, ShareOffset, Sharing, SharingKind, Side};
 
 fn group_after_minutes(partitions: &[(&str, i64, i64)], minutes: i64) -> (Progress, Option<Diagnosis>, Vec<Problem>) {
     let mut cluster = Cluster::new().with_topic("a", &vec![20; partitions.len()]).with_group("g", "a", partitions);
@@ -310,13 +310,17 @@ fn a_lag_without_a_lookup_is_estimated() {
 }
 
 #[test]
-fn a_member_reads_from_memory_although_its_committed_offset_has_left_the_memory() {
+fn only_the_fetches_of_a_member_show_the_source_of_messages_before_the_tail() {
     let mut cluster = Cluster::new().with_topic("a", &[1]);
     cluster = cluster.with_group("active", "a", &[("c", 3, 1)]).with_group("empty", "a", &[("", 3, 0)]);
-    let log = &mut cluster.partition("a", 0).log;
-    (log.memory_offset, log.is_read_from_memory) = (i64::MAX, true);
-    let sample = cluster.sample();
-    assert_eq!([0, 1].map(|group| sample.groups[group].topics[0].reads_from_disk()), [Some(false), Some(true)]);
+    for (cached, disk, source) in [(0, 0, ReadSource::Tail), (1, 0, ReadSource::PageCache), (1, 1, ReadSource::Disk)] {
+        let log = &mut cluster.partition("a", 0).log;
+        (log.memory_offset, log.read_source) = (i64::MAX, ReadSource::slowest(1, cached, disk));
+        let sample = cluster.after(5);
+        let reads = [0, 1].map(|group| &sample.groups[group].topics[0]);
+        assert_eq!(reads.map(|read| read.reads_from()), [Some(source), Some(ReadSource::PageCacheOrDisk)]);
+        assert_eq!(reads.map(|read| read.reads_from_disk()), [Some(disk > 0), Some(true)]);
+    }
 }
 
 #[test]

@@ -12,12 +12,12 @@ use protocol::messages::ProduceRequest;
 use crate::partitions::small_parts::SmallParts;
 
 /// Takes the records of all partitions out of a request, in order. Null becomes an empty buffer. The records must be slices of the frame.
-pub(super) fn take(request: &mut ProduceRequest, frame: Bytes) -> Vec<BytesMut> {
+pub(super) fn take(request: &mut ProduceRequest, frame: Bytes, dir_count: usize) -> Vec<BytesMut> {
     let partitions = request.topic_data.iter_mut().flat_map(|topic| &mut topic.partition_data);
     // This releases the slices, because a shared frame cannot be changed.
     let ranges: Vec<_> = partitions.map(|data| range_in(&frame, &std::mem::take(&mut data.records))).collect();
     match frame.try_into_mut() {
-        Ok(frame) => split(frame, &ranges),
+        Ok(frame) => split(frame, &ranges, dir_count),
         Err(shared) => ranges.into_iter().map(|range| BytesMut::from(&shared[range])).collect(),
     }
 }
@@ -33,8 +33,8 @@ fn range_in(frame: &Bytes, records: &Records) -> Range<usize> {
 }
 
 /// Returns the parts of a frame. Apart from empty ones, they must be in order and must not overlap.
-fn split(mut frame: BytesMut, ranges: &[Range<usize>]) -> Vec<BytesMut> {
-    let mut small_parts = SmallParts::new(frame.len(), ranges.iter().map(Range::len));
+fn split(mut frame: BytesMut, ranges: &[Range<usize>], dir_count: usize) -> Vec<BytesMut> {
+    let mut small_parts = SmallParts::new(frame.len(), ranges.iter().map(Range::len), dir_count);
     let mut at = 0;
     let parts = ranges.iter().map(|range| {
         if range.is_empty() {
@@ -79,7 +79,7 @@ mod tests {
         let records: Vec<Records> = (1_000..1_016).map(filled).collect();
         let (frame, mut request) = received(&records);
         let memory = frame.as_ptr_range();
-        let mut parts = take(&mut request, frame);
+        let mut parts = take(&mut request, frame, 1);
         for (part, records) in parts.iter_mut().zip(&records) {
             assert!(memory.contains(&part.as_ptr()));
             assert_eq!(Records::Bytes(part.clone().freeze()), *records);
@@ -92,7 +92,7 @@ mod tests {
     fn a_few_bytes_do_not_keep_a_large_frame_in_memory() {
         let (frame, mut request) = received(&[filled(10), filled(10_000), Records::Null, filled(0), filled(200)]);
         let memory = frame.as_ptr_range();
-        let parts = take(&mut request, frame);
+        let parts = take(&mut request, frame, 1);
         let in_frame: Vec<_> = parts.iter().map(|part| (part.len(), memory.contains(&part.as_ptr()))).collect();
         assert_eq!(in_frame, [(10, false), (10_000, true), (0, false), (0, false), (200, true)]);
     }
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn records_in_a_shared_frame_are_copied() {
         let (frame, mut request) = received(&[filled(100), filled(101)]);
-        let parts = take(&mut request, frame.clone());
+        let parts = take(&mut request, frame.clone(), 1);
         assert_eq!(parts, [vec![100; 100], vec![101; 101]]);
         assert!(parts.iter().all(|part| !frame.as_ptr_range().contains(&part.as_ptr())));
     }
