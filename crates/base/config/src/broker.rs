@@ -81,6 +81,11 @@ pub struct BrokerConfig {
 }
 
 impl BrokerConfig {
+    /// Returns whether the settings show that the cluster has other nodes. The only controller cannot tell.
+    pub fn has_peers(&self) -> bool {
+        self.node.voters.len().max(self.node.bootstrap_servers.len()) > 1 || !self.node.roles.controller
+    }
+
     /// Reads a properties file's settings, and returns all errors together. Settings that are unknown or have no effect are notices;
     /// rules for clients that Yeoul does not enforce are errors.
     pub fn new(properties: &Properties) -> Result<(BrokerConfig, Vec<Notice>), Vec<ConfigError>> {

@@ -150,7 +150,7 @@ fn serve(args: &ServerArgs, loggers: Loggers) -> Result<(), String> {
     log_open_files_limit(host::raise_open_files());
     let host = Host::real();
     let log_dirs = config.node.log_dirs.clone();
-    let has_peers = has_peers(&config);
+    let has_peers = config.has_peers();
     let (is_standalone, is_witness) = (args.file.is_none(), config.node.roles.witness);
     let (node_id, cluster_id) = (config.node.id, args.cluster_id(&config));
     if (is_standalone || cluster_id.is_some()) && !args.replace {
@@ -241,17 +241,13 @@ async fn run_until_stopped(
     failure.map_or(stopped, Err)
 }
 
-fn has_peers(config: &BrokerConfig) -> bool {
-    config.node.voters.len().max(config.node.bootstrap_servers.len()) > 1 || !config.node.roles.controller
-}
-
 fn warn_of_setup(args: &ServerArgs, config: &BrokerConfig) {
     exposure::warn(config);
     if container::is_inside() {
         container::volumes::warn_of_loss(config);
         container::warn_of_loopback(config);
     }
-    if has_peers(config) && environment::cluster_id().is_none() && args.cluster_id(config).is_some() {
+    if config.has_peers() && environment::cluster_id().is_none() && args.cluster_id(config).is_some() {
         let hint = "before the first start, set CLUSTER_ID on all nodes to the output of `yeoul storage random-uuid`";
         tracing::warn!(hint, "all clusters without CLUSTER_ID get the same id, so a node can join the wrong cluster");
     }

@@ -356,6 +356,11 @@ impl Publisher {
         // The role ends first, because the disk of a copy can be slow.
         let ended = self.end_role(topic, number);
         self.delete_copies(&name, topic.id);
+        if let Some(opened) = self.directories.online().find(|opened| opened.dir.is_unopened(&name))
+            && let Err(error) = opened.dir.rename_strays(std::slice::from_ref(&name))
+        {
+            tracing::error!(%error, "cannot set the damaged log of a removed replica aside");
+        }
         let mut stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
         // A power failure can take the topic id of a new log.
         let is_unused = |log: &Log| log.id().topic_id.is_zero() && log.size_bytes() == 0;

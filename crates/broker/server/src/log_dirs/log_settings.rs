@@ -61,6 +61,7 @@ pub(crate) fn of_directory(broker: &BrokerConfig, base: &LogDirOptions, memory: 
         tail_bytes_max: broker.logs.tail_bytes_max.unwrap_or(share.min(base.tail_bytes_max)),
         queue_bytes_max: memory.journal_queue_bytes,
         default_config: if broker.node.roles.witness { of_witness(default) } else { default },
+        has_peers: broker.has_peers(),
         ..base.clone()
     }
 }

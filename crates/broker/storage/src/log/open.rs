@@ -60,8 +60,6 @@ pub(crate) struct LogRecovery {
     pub(crate) truncated_bytes: u64,
     /// Size of the files with valid batches that the log could not keep.
     pub(crate) saved_bytes: u64,
-    /// The log was truncated at a batch with a damaged offset, so it may lack acknowledged records.
-    pub(crate) has_misplaced_batch: bool,
     pub(crate) replayed_batches: u64,
     pub(crate) replayed_bytes: u64,
     /// Differences between the segments and the journal.
@@ -250,10 +248,12 @@ impl Opener<'_> {
     }
 
     fn on_disk(&self, next_base: Option<i64>, previous_epoch: Option<i32>) -> OnDisk<'_> {
+        // Only a truncation makes a compacted segment the last one.
+        let is_original = next_base.is_none() && self.replay.truncated_to.is_none();
         OnDisk {
             trusted_below: self.verify_from,
             flushed_below: self.flushed_below,
-            journalled: self.replay.appends_from(self.complete_below),
+            journalled: self.replay.appends_from(if is_original { 0 } else { self.complete_below }),
             known_end: next_base.or(self.flushed_batch_end()),
             next_base,
             complete_below: self.complete_below,
@@ -308,7 +308,6 @@ impl Opener<'_> {
         loaded.recovery.verified_bytes += recovery.verified_bytes;
         loaded.recovery.truncated_bytes += recovery.truncated_bytes;
         loaded.recovery.saved_bytes += recovery.saved_bytes;
-        loaded.recovery.has_misplaced_batch |= recovery.is_misplaced();
         let segment = Arc::new(segment);
         loaded.segments.push(segment.clone());
         loaded.unsynced.push(segment);

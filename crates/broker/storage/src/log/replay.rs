@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::HashSet;
-use protocol::records::{BatchHeader, Batches, read_end_txn};
+use protocol::records::{BatchHeader, Batches, read_end_txn, verify};
 
 use super::flush::sync_segment;
 use super::open::LogRecovery;
@@ -35,6 +35,8 @@ pub(crate) struct Replay {
     pub(crate) flushed_end: i64,
     /// The last leader epoch in which the broker is known to have appended records as the leader, since the last truncation.
     pub(super) led_epoch: Option<i32>,
+    /// [Missing](Conflict::Missing) records fail the replay with `Unopened`, before it appends a batch.
+    pub(crate) refuses_gap: bool,
 }
 
 /// Acknowledged records that are lost because the log does not match the journal.
@@ -56,6 +58,11 @@ impl Replay {
     /// Returns the least end of a log that the entries have truncated.
     pub(crate) fn end_after_truncation(&self) -> Option<i64> {
         self.end.map(|end| end.max(self.flushed_end))
+    }
+
+    /// Returns the appended batches, in order.
+    pub(crate) fn batches(&self) -> Vec<Bytes> {
+        self.appends.iter().map(|(_, batch)| batch.clone()).collect()
     }
 
     /// Adds the next entry.
@@ -102,20 +109,24 @@ impl Replay {
 
     /// Returns whether the journal proves that all records in an offset range are on disk.
     pub(super) fn covers(&self, offsets: Range<i64>) -> bool {
-        let mut end = offsets.start.max(self.flushed_end);
+        self.continued_end(offsets.start.max(self.flushed_end)) >= offsets.end
+    }
+
+    /// Returns the offset up to which the journal continues a log without a gap.
+    fn continued_end(&self, mut end: i64) -> i64 {
         for (header, _) in &self.appends {
-            if header.base_offset > end {
+            if header.following(end).base_offset > end {
                 break;
             }
             end = end.max(header.next_offset());
         }
-        end >= offsets.end
+        end
     }
 
-    /// Returns the offsets between the end of the log and the first batch in the journal, if the log was longer before.
+    /// Returns the first offsets that neither the log nor the journal has, if the log was longer before.
     fn missing(&self, log_end: i64, stored_recovery_point: i64) -> Option<Range<i64>> {
         // Records below the log start offset were deleted, not lost.
-        let end = log_end.max(self.start.unwrap_or_default());
+        let end = self.continued_end(log_end.max(self.start.unwrap_or_default()));
         let first = self.appends.iter().find(|(header, _)| header.last_offset() >= end);
         let next = first.map_or(self.flushed_end, |(header, _)| header.following(end).base_offset);
         // The replay has just removed the records after a truncation, and the first batch after it can follow a gap.
@@ -150,12 +161,14 @@ impl Replay {
 
 /// Returns whether a batch in a segment is the same as one in the journal. In an inactive segment, it can be compacted.
 fn is_same(journalled: &BatchHeader, stored: &BatchHeader, is_inactive: bool) -> bool {
-    // Some batches of old formats have no valid base offset.
-    let place = |header: &BatchHeader| (header.last_offset(), header.partition_leader_epoch);
     let producer = |header: &BatchHeader| (header.producer_id, header.producer_epoch, header.base_sequence);
     let has_same_producer = producer(journalled) == producer(stored) || is_placeholder(stored);
-    let is_compacted = is_inactive && stored.records_count <= journalled.records_count;
-    place(journalled) == place(stored) && has_same_producer && (journalled.crc == stored.crc || is_compacted)
+    let has_same_epoch = journalled.partition_leader_epoch == stored.partition_leader_epoch;
+    let is_compacted = is_inactive && has_same_epoch && stored.records_count <= journalled.records_count;
+    // Some batches of old formats have no valid base offset.
+    journalled.last_offset() == stored.last_offset()
+        && has_same_producer
+        && (journalled.crc == stored.crc || is_compacted)
 }
 
 impl Log {
@@ -184,9 +197,13 @@ impl Log {
             } else if let Some(end) = end {
                 self.truncate_to(&mut writer, end, lsn)?;
             }
-            recovery
-                .conflicts
-                .extend(replay.missing(self.log_end_offset(), stored_recovery_point).map(Conflict::Missing));
+            if let Some(offsets) = replay.missing(self.log_end_offset(), stored_recovery_point) {
+                if replay.refuses_gap {
+                    let reason = format!("the records from offset {} on are damaged or missing", offsets.start).into();
+                    return Err(StorageError::Unopened { dir: self.dir().to_owned(), reason });
+                }
+                recovery.conflicts.push(Conflict::Missing(offsets));
+            }
             for (header, bytes) in replay.appends {
                 self.replay_batch(&mut writer, &header, bytes, recovery);
             }
@@ -216,8 +233,11 @@ impl Log {
         }
         let end_offset = self.log_end_offset();
         let Some(journalled) = replay.last_below(end_offset) else { return Ok((true, None)) };
-        let Some((stored, is_inactive)) = self.stored_batch(journalled.last_offset().min(end_offset - 1))? else {
-            return Ok((true, None));
+        let (stored, is_inactive) = match self.valid_batch(journalled.last_offset().min(end_offset - 1)) {
+            Ok(Some(found)) => found,
+            Err(error) if !error.is_damaged_batch() => return Err(error),
+            // Another program writes only valid batches.
+            _ => return Ok((true, None)),
         };
         // Compaction can have removed the batch. Then this is a later one.
         if stored.base_offset > journalled.last_offset() || replay.contains(&stored, is_inactive) {
@@ -229,6 +249,14 @@ impl Log {
             held.insert((header.last_offset(), header.crc));
         })?;
         Ok((false, replay.not_in(&held)))
+    }
+
+    /// Like [`stored_batch`](Log::stored_batch), but searches only one segment, and omits a batch with a wrong checksum.
+    fn valid_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
+        let Some(segment) = self.segment_holding(offset) else { return Ok(None) };
+        let Some(located) = segment.locate(offset, segment.size())? else { return Ok(None) };
+        let batch = segment.read(located.position, located.header.size_in_bytes())?;
+        Ok(verify(&batch).is_ok().then(|| (located.header, self.segment_after(&segment).is_some())))
     }
 
     /// Returns the first batch in the segments that ends at or after an offset, and whether its segment is inactive.

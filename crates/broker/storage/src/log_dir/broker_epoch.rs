@@ -129,7 +129,7 @@ impl LogDir {
     }
 
     /// Forgets the epoch, because the directory may lack acknowledged records.
-    pub(super) fn forget_broker_epoch(&self) -> Result<(), StorageError> {
+    fn forget_broker_epoch(&self) -> Result<(), StorageError> {
         self.set_broker_epoch(-1);
         Ok(remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir)).map(drop)?)
     }

@@ -21,11 +21,11 @@ use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::{self, Reserve};
 use super::segment_writers::{self, LargeWrites, SegmentWriters};
-use super::unopened::UnopenedLog;
+use super::unopened::{INCOMPLETE, UnopenedLog, incomplete};
 use super::work::Work;
 use super::{ColdReads, LogDir, LogDirOptions, RecoveryReport, SpaceLimits, delete, is_partition, saved};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
-use crate::files::{FileError, clean_shutdown, names, partition_metadata};
+use crate::files::{FileError, clean_shutdown, names, partition_metadata, store_whole};
 use crate::journal::{FoundJournal, Journal, JournalCallbacks, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
 use crate::lost_records::find_lost_records;
@@ -76,7 +76,7 @@ impl LogDir {
     /// - `LostRecords`: more acknowledged records are missing than [`LogDirOptions::accepted_lost_records`] allows.
     /// - `Io` if a partition directory is a symbolic link. No log is changed.
     /// - A disk error. The next call repeats the recovery. Damaged files of a single log are no error, unless the journal has changes for
-    ///   it: the log stays [unopened](LogDir::is_unopened).
+    ///   it and the node has no [peers](LogDirOptions::has_peers): the log stays [unopened](LogDir::is_unopened).
     pub fn open(
         host: Host,
         path: &Path,
@@ -239,7 +239,7 @@ impl LogDir {
         Ok(())
     }
 
-    /// Skips a log with damaged files. Fails if the journal holds changes of the log, because they would be lost.
+    /// Skips a log with damaged files. Fails if only the journal holds changes of the log, because they would be lost.
     fn skip_log(
         &self,
         name: &str,
@@ -248,7 +248,8 @@ impl LogDir {
         opening: &Opening<'_>,
     ) -> Result<(), StorageError> {
         let known = names::partition_in(name).map(|(topic, number)| TopicPartition::new(topic, number));
-        let Some(partition) = known.filter(|partition| !opening.journaled.contains(partition)) else {
+        let is_saved = self.context.host.disk.exists(&dir.join(INCOMPLETE));
+        let Some(partition) = known.filter(|partition| is_saved || !opening.journaled.contains(partition)) else {
             let is_metadata = name == names::METADATA_DIR;
             return Err(if is_metadata {
                 StorageError::Unopened { dir, reason: error.to_string().into() }
@@ -284,6 +285,10 @@ impl LogDir {
             opening.report.deleted_logs += 1;
             return self.rename_and_remove(&dir, Duration::ZERO);
         }
+        let mark = dir.join(INCOMPLETE);
+        if entries.iter().any(|entry| entry.name == INCOMPLETE) {
+            return Err(incomplete(&mark));
+        }
         let has_start = opening.log_starts.contains_key(&partition);
         if topic_id.is_zero() && replay.is_empty() && !has_start && is_unused(&entries) {
             // The broker creates the partition again, with the topic id from the cluster metadata.
@@ -300,6 +305,8 @@ impl LogDir {
         // Only another replica can restore missing segments.
         let is_served = dir.ends_with(name) && topic_id != Uuid::METADATA_TOPIC_ID;
         let is_outdated = opening.cleaned_offsets.get(&partition).is_some_and(|cleaned| *cleaned > recovery_point);
+        replay.refuses_gap = is_served && self.context.options.has_peers && !opening.clean;
+        let journalled = replay.refuses_gap.then(|| replay.batches());
         let files = LogFiles {
             id: TopicIdPartition::new(partition.topic.clone(), topic_id, number),
             dir,
@@ -312,7 +319,16 @@ impl LogDir {
             clean: opening.clean,
             replay,
         };
-        self.add_log(files, logs, opening.report)
+        match (self.add_log(files, logs, opening.report), journalled) {
+            (Err(error), Some(batches))
+                if error.is_damaged_batch() || matches!(error, StorageError::Unopened { .. }) =>
+            {
+                tracing::error!(%partition, %error, "the journal cannot complete a damaged log");
+                store_whole(disk, &mark, &batches.concat())?;
+                Err(incomplete(&mark))
+            }
+            (added, _) => added,
+        }
     }
 
     /// Returns the topic id of a partition directory. The file of a new partition is not flushed, so a power failure can damage it.
@@ -349,9 +365,6 @@ impl LogDir {
         let (log, recovery) = Log::open(self.context.clone(), config, files)?;
         let partition = log.id().topic_partition();
         report.add(&partition, &recovery);
-        if recovery.has_misplaced_batch {
-            self.forget_broker_epoch()?;
-        }
         if has_saved_files || recovery.saved_bytes > 0 {
             report.saved_dirs.push(self.move_saved_files(&log)?);
         }

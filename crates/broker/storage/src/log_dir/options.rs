@@ -35,6 +35,8 @@ pub struct LogDirOptions {
     /// Renames the metadata log to a stray directory without reading it, and ignores its journal entries. Close the directory before it
     /// gets a new metadata log: [`recover`](crate::recover) does so.
     pub sets_metadata_log_aside: bool,
+    /// Other nodes can have replicas. A log that has lost acknowledged records then stays unopened, and does not fail the start.
+    pub has_peers: bool,
     /// Settings of each log until [`create_log`](crate::LogDir::create_log) sets its own.
     pub default_config: LogConfig,
 }
@@ -52,6 +54,7 @@ impl Default for LogDirOptions {
             checkpoint_interval: Duration::from_secs(10),
             accepted_lost_records: 0,
             sets_metadata_log_aside: false,
+            has_peers: false,
             default_config: LogConfig::default(),
         }
     }

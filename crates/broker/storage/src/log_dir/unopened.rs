@@ -11,6 +11,16 @@ use crate::files::{clean_shutdown, names, offset_checkpoint};
 use crate::segment::SegmentError;
 use crate::{StorageError, TopicIdPartition, TopicPartition};
 
+/// A log with this file lacks acknowledged records, so no start opens it. The file has the batches that the journal held.
+pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
+
+/// Returns the error for a log with the file [`INCOMPLETE`].
+pub(super) fn incomplete(path: &Path) -> StorageError {
+    let reason = "the log lacks acknowledged records, and the .saved files have its later batches. To give these up, also move this file \
+                  out of the log directory";
+    StorageError::io(path, io::Error::new(io::ErrorKind::UnexpectedEof, reason))
+}
+
 /// A log that could not be opened.
 #[derive(Debug)]
 pub(crate) struct UnopenedLog {

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use protocol::records::{BatchError, BatchHeader};
+use protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 /// The error of a batch whose offsets contradict its neighbors.
 pub(crate) const MISPLACED: BatchError =
@@ -32,6 +32,13 @@ pub(super) struct Neighbors {
 pub(crate) fn check_within(batch: &BatchHeader, range: Range<i64>) -> Result<(), BatchError> {
     let (first, last) = (batch.base_offset, batch.last_offset());
     if range.start <= first && first <= last && last < range.end { Ok(()) } else { Err(MISPLACED) }
+}
+
+/// Checks the record count of an unverified batch. It is the last field, so a damaged sector that begins in the header also covers it.
+pub(super) fn check_count(batch: &BatchHeader) -> Result<(), BatchError> {
+    let count_min = i64::from(batch.size_in_bytes() > HEADER_BYTES);
+    let is_possible = batch.is_legacy() || (count_min..=offset_count(batch)).contains(&i64::from(batch.records_count));
+    is_possible.then_some(()).ok_or(BatchError::InvalidRecord("the record count does not match the batch"))
 }
 
 fn offset_count(batch: &BatchHeader) -> i64 {

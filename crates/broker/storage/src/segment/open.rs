@@ -8,6 +8,7 @@ use protocol::records::BatchError;
 
 use super::aborted::TransactionIndex;
 use super::index::{Entry, SparseIndex, entry_count, entry_in_file};
+use super::neighbors::check_count;
 use super::ordered::Unchecked;
 use super::scan::Headers;
 use super::{PartitionDir, Segment, SegmentError, State};
@@ -139,7 +140,7 @@ impl Segment {
         let start = self.start_at_last_entry(end_position)?;
         let mut headers = Headers::new(self, start, end_position)?;
         while let Some((position, header)) = headers.next()? {
-            self.check_order(&header).map_err(|source| self.corrupt(position, source))?;
+            self.check_order(&header).and(check_count(&header)).map_err(|source| self.corrupt(position, source))?;
             // The batch of the last index entry is read first. It gets no second entry, because no bytes precede it.
             self.state.write().append(self.base_offset, &header, index_interval_bytes);
         }

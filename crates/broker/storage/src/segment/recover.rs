@@ -8,7 +8,7 @@ use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, verify};
 
 use super::index::{Entry, SparseIndex};
-use super::neighbors::{MISPLACED, Neighbors, check_within};
+use super::neighbors::{MISPLACED, Neighbors, check_count, check_within};
 use super::ordered::Unchecked;
 use super::scan::{Headers, Verified};
 use super::{Located, PartitionDir, Segment, SegmentError, State};
@@ -70,13 +70,6 @@ pub struct SegmentRecovery {
     pub saved_bytes: u64,
     /// The error in the first truncated batch.
     pub fault: Option<BatchError>,
-}
-
-impl SegmentRecovery {
-    /// Returns whether the first truncated batch is complete, but has a damaged offset. An interrupted write does not explain that.
-    pub(crate) fn is_misplaced(&self) -> bool {
-        self.fault == Some(MISPLACED)
-    }
 }
 
 impl Segment {
@@ -249,12 +242,18 @@ impl Segment {
             let is_damaged = batch.is_err() || !is_placed;
             let kept = match batch {
                 Err(fault) => {
-                    if batches.repair(flushed_below)? || copy.map_or(Ok(false), |copy| batches.repair_from(copy))? {
-                        continue;
-                    }
                     // A batch that was not flushed can be a torn write.
                     let is_flushed = self.next_offset() < flushed_below;
-                    if is_flushed { batches.skip_damaged(flushed_below)? } else { None }.ok_or(fault)
+                    let is_restored = match copy {
+                        Some(copy) if is_flushed => batches.restore(copy)?,
+                        Some(copy) => batches.repair_from(copy)?,
+                        None => false,
+                    };
+                    if is_restored || batches.repair(flushed_below)? {
+                        continue;
+                    }
+                    let skipped = if is_flushed { batches.skip_damaged(flushed_below)? } else { None };
+                    skipped.filter(|(header, _)| check_count(header).is_ok()).ok_or(fault)
                 }
                 // The file stays unchanged, and reads fail at this batch. Its lowest possible offset keeps the indexes in order.
                 Ok((header, bytes)) if !is_placed => {

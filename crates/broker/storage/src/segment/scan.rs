@@ -216,7 +216,7 @@ impl<'a> Verified<'a> {
         bytes.clear();
         self.has_repaired = true;
         let (path, position) = (segment.path(names::LOG), self.position);
-        tracing::warn!(path = %path.display(), position, "repaired a flipped bit in a batch: check the disk");
+        tracing::warn!(path = %path.display(), position, "repaired a damaged batch: check the disk");
         Ok(())
     }
 
@@ -225,11 +225,24 @@ impl<'a> Verified<'a> {
         self.has_repaired
     }
 
-    /// Repairs the header of the next batch if one bit differs from a correct copy. The CRC covers neither the offset nor the leader epoch.
+    /// Repairs the header of the next batch if it differs from a correct copy in one bit, or only in the fields that the CRC omits.
     /// Returns whether the header now equals the copy.
     pub(super) fn repair_header(&mut self, copy: &[u8]) -> Result<bool, SegmentError> {
         let header = &copy[..HEADER_BYTES.min(copy.len())];
-        Ok(header.starts_with(self.bytes(header.len())?) || self.repair_from(header)?)
+        match self.bytes(header.len())? {
+            stored if header.starts_with(stored) => Ok(true),
+            stored if stored.get(MAGIC_AT..) == header.get(MAGIC_AT..) => self.restore(header),
+            _ => self.repair_from(header),
+        }
+    }
+
+    /// Replaces the next bytes with a correct copy, unless the file ends earlier. Returns whether the file has changed.
+    pub(super) fn restore(&mut self, copy: &[u8]) -> Result<bool, SegmentError> {
+        let stored = self.bytes(copy.len())?;
+        if stored.len() < copy.len() || stored == copy {
+            return Ok(false);
+        }
+        self.overwrite(0, copy).map(|()| true)
     }
 
     /// Repairs the start of the next batch if it differs from a correct copy in exactly one bit. Returns whether it did.

@@ -8,6 +8,7 @@ mod compaction_crashes;
 mod compaction_damage;
 mod compaction_support;
 mod compaction_truncations;
+mod damaged_sectors;
 mod deleted_logs;
 mod derived_files;
 mod erasure;

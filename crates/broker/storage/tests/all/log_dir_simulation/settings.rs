@@ -39,6 +39,7 @@ pub fn log_dir_options(random: &SeededRandom) -> LogDirOptions {
         journal_backlog_bytes_max: random.one_of(&[96 << 20, 128 << 10]),
         accepted_lost_records: 0,
         sets_metadata_log_aside: false,
+        has_peers: false,
         default_config: LogConfig { index_interval_bytes, ..LogConfig::default() },
     }
 }
