@@ -82,8 +82,6 @@ pub struct Clients {
     pub disks: RefCell<BTreeMap<i32, SimDisk>>,
     /// The node that the operator has stopped permanently.
     pub retired: Cell<Option<i32>>,
-    /// The node with a damaged segment. Only its batches may have a wrong checksum.
-    pub damaged: Cell<Option<i32>>,
     /// Whether a disk has been full, has failed or has been damaged.
     pub has_disk_fault: Cell<bool>,
     /// The replicas after the recovery, by topic and partition.
@@ -108,7 +106,6 @@ impl Clients {
             disks: RefCell::default(),
             retired: Cell::new(None),
             replicas: RefCell::default(),
-            damaged: Cell::new(None),
             has_disk_fault: Cell::new(false),
             random: SeededRandom::new(seed),
         }
@@ -425,7 +422,7 @@ impl Position<'_> {
             return if follower.is_some() { None } else { self.skip_deleted(connections, leader, partition).await };
         }
         succeeded("Fetch", fetched.error_code)?;
-        let bytes = connections.received(follower.unwrap_or(leader.id), (TOPIC, partition), &fetched.records)?;
+        let bytes = connections.received(follower.unwrap_or(leader.id), (TOPIC, partition), &fetched.records);
         (self.offset, self.leader_epoch) = (history.add_batches(partition, self.offset, bytes), leader.epoch);
         self.high_watermark = fetched.high_watermark;
         let aborted = self.is_read_committed.then(|| fetched.aborted_transactions.clone().unwrap_or_default());

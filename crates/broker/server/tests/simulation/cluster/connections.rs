@@ -8,6 +8,7 @@ use net::{SimulatedHost, Sockets};
 use protocol::messages::metadata_request::MetadataRequestTopic;
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use protocol::messages::{FindCoordinatorRequest, JoinGroupRequest, MetadataRequest};
+use protocol::records::{BatchError, Batches};
 use protocol::{ErrorCode, Records, Request};
 use tokio::time::timeout;
 use tracing::debug;
@@ -124,12 +125,14 @@ impl<'a> Connections<'a> {
         response
     }
 
-    /// Returns the records of the last response, or `None` if the consumer rejects a damaged batch. None of them may be erased.
-    pub fn received<'r>(&self, broker: i32, partition: (&str, i32), records: &'r Records) -> Option<&'r Bytes> {
+    /// Returns the records of the last response. None of them may be damaged or erased.
+    pub fn received<'r>(&self, broker: i32, partition: (&str, i32), records: &'r Records) -> &'r Bytes {
         let Records::Bytes(bytes) = records else { panic!("a client decodes bytes") };
-        (self.clients.damaged.get() != Some(broker) || verified_batches(bytes).is_some()).then_some(())?;
+        // Only the last batch can be incomplete.
+        let is_framed = Batches::new(bytes).all(|batch| matches!(batch, Ok(_) | Err(BatchError::Short { .. })));
+        assert!(is_framed && verified_batches(bytes).is_some(), "node {broker} sends a damaged batch of {partition:?}");
         self.clients.erasures.check_hidden(broker, self.listing_count, partition, bytes);
-        Some(bytes)
+        bytes
     }
 
     pub async fn ask_any_broker<R: Request>(&mut self, request: &R, version: i16) -> Option<R::Response> {

@@ -1,8 +1,7 @@
 //! Bits that flip in flushed files.
 //!
-//! A run leaves out the damage that a broker can miss or cannot repair:
-//! - the offset and the leader epoch of a batch in a segment, which no checksum covers and which a read does not check
-//! - the files that identify a node, a topic or a vote, and the metadata log
+//! No bit flips in the metadata log, or in the files that identify a node, a topic or a vote. The module `sectors` damages the fields of a
+//! batch that no checksum covers.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -37,14 +36,13 @@ impl Cluster<'_> {
         self.flip_bit(index, names::JOURNAL_DIR, Event::DamagedJournal);
     }
 
-    /// The node may stop, or serve a batch that fails its checksum. It counts as the one disk that a run may lose.
+    /// The node may stop. It counts as the one disk that a run may lose.
     pub(super) fn damage_segment(&mut self, index: usize, duration: Duration) {
         let id = self.nodes[index].id;
         if self.can_lose_disk()
             && self.layout.is_replaceable(id)
             && self.flip_bit(index, names::LOG, Event::DamagedSegment)
         {
-            self.clients.damaged.set(Some(id));
             self.nodes[index].note_damage();
             self.run_for(duration);
             self.replace(index, uptime());
@@ -68,7 +66,6 @@ impl Cluster<'_> {
             (0..2).try_for_each(flip).expect("the file exists");
         }
         self.has_lost_disk = true;
-        self.clients.damaged.set(Some(id));
         self.nodes[index].scrubs = true;
         self.run_for(self.random_duration(3_000));
         self.restart_often(index);
@@ -111,7 +108,7 @@ impl Cluster<'_> {
         all[index].iter().filter(|(_, _, batch)| copies(batch) >= self.layout.replicas()).cloned().collect()
     }
 
-    fn restart_often(&mut self, index: usize) {
+    pub(super) fn restart_often(&mut self, index: usize) {
         match self.below(4) {
             0 => {}
             1 => self.nodes[index].terminate(),
@@ -143,11 +140,11 @@ impl Cluster<'_> {
     }
 }
 
-fn segments(node: &Node) -> impl Iterator<Item = PathBuf> {
+pub(super) fn segments(node: &Node) -> impl Iterator<Item = PathBuf> {
     node.disk.files(names::LOG).into_iter().filter(|path| path.to_string_lossy().ends_with(names::LOG))
 }
 
-fn batches(segment: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn batches(segment: &[u8]) -> impl Iterator<Item = &[u8]> {
     Batches::new(segment).map_while(Result::ok).map(|(_, batch)| batch)
 }
 

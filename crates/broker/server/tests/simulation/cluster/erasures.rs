@@ -268,7 +268,7 @@ async fn read(
     let fetched = connections.request(broker, &request, 13).await?.responses.pop()?.partitions.pop()?;
     let is_gone = matches!(fetched.error_code.into(), ErrorCode::OffsetOutOfRange | ErrorCode::InconsistentTopicId);
     (!is_gone).then(|| succeeded("Fetch", fetched.error_code))??;
-    let bytes = connections.received(broker, (topic, number), &fetched.records)?;
+    let bytes = connections.received(broker, (topic, number), &fetched.records);
     let batches = verified_batches(bytes).expect("a fetch returns intact batches");
     if let Some((first, _)) = batches.first().filter(|_| topic == TOPIC) {
         clients.history.add_batches(number, offset.min(first.base_offset), bytes);

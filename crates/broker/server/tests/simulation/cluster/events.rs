@@ -54,6 +54,8 @@ pub enum Event {
     DamagedJournal,
     DamagedSegment,
     RepairedBatch,
+    RepairedSector,
+    RepairedHeader,
     HangingDisk,
     SpentEpoch,
     RestoredSnapshot,

@@ -26,6 +26,7 @@ mod quiet;
 mod reassignments;
 mod regressions;
 mod schemas;
+mod sectors;
 mod share_group;
 mod silence;
 mod snapshots;
@@ -68,6 +69,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(90);
 fn simulate(seed: u64, settings: &[(&str, &str)]) -> Run {
     simulate_faults(seed, layout_of(seed), settings, |cluster| {
         cluster.clients.absence.is_clock_ahead.set(seed % 11 < 5);
+        let has_damage = seed % 13 < 3 || std::env::var_os("SECTORS").is_some();
+        cluster.pending_damage = has_damage.then(|| SeededRandom::new(seed.rotate_left(43) ^ 0x5ec7));
         cluster.run_faults();
     })
 }
@@ -120,6 +123,8 @@ struct Cluster<'a> {
     /// The longest turn of a process. A message can wait for one turn.
     turn_ms_max: u64,
     has_lost_disk: bool,
+    /// The choices for a damaged sector, until the run has had one.
+    pending_damage: Option<SeededRandom>,
     are_clients_paused: bool,
     /// Whether I/O errors have hit a broker that can run without one of its log directories.
     has_failed_directory: bool,
@@ -152,6 +157,7 @@ impl<'a> Cluster<'a> {
             cuts,
             turn_ms_max,
             has_lost_disk: false,
+            pending_damage: None,
             are_clients_paused: false,
             has_failed_directory: false,
         }
@@ -185,6 +191,7 @@ impl<'a> Cluster<'a> {
             if jumps_before == Some(number) {
                 self.jump_in_time();
             }
+            self.damage_sector_once(faults - number);
             faults_end = faults_end.max(self.inject_fault(&kinds));
         }
         self.run_for(faults_end.saturating_sub(uptime()));

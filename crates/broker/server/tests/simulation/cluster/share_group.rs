@@ -189,7 +189,7 @@ impl Member<'_> {
         self.group.add_delivery(
             clients,
             (partition, leader),
-            connections.received(id, (TOPIC, partition), &fetched.records)?,
+            connections.received(id, (TOPIC, partition), &fetched.records),
             acquired,
             &accepted,
         );

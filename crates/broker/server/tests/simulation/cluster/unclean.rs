@@ -75,7 +75,7 @@ impl UncleanTopic {
         let fetched = connections.request(leader.id, &request, 12).await?.responses[0].partitions.remove(0);
         (fetched.error_code != ErrorCode::OffsetOutOfRange.code()).then_some(())?;
         succeeded("Fetch", fetched.error_code)?;
-        let bytes = connections.received(leader.id, (UNCLEAN_TOPIC, 0), &fetched.records)?;
+        let bytes = connections.received(leader.id, (UNCLEAN_TOPIC, 0), &fetched.records);
         for (header, batch) in verified_batches(bytes).expect("a fetch returns intact batches") {
             records_of(&batch).for_each(|record| self.add(header, record, leader.epoch));
             offset = header.next_offset();

@@ -1,0 +1,191 @@
+//! A disk damages a whole sector of a segment, or a header field that no checksum covers. The node gets no help.
+
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use host::Random;
+use host::sim::SeededRandom;
+use protocol::records::{BatchHeader, HEADER_BYTES};
+use storage::files::{names, offset_checkpoint};
+use tracing::info;
+
+use super::Cluster;
+use super::clients::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use super::damage::{batches, segments};
+use super::disks::read;
+use super::events::Event;
+use super::features::{Feature, any_of};
+use super::node::Node;
+use crate::clients::TOPIC;
+
+const OFFSET: Range<usize> = 0..8;
+const LENGTH: Range<usize> = 8..12;
+const LEADER_EPOCH: Range<usize> = 12..16;
+const FORMAT: Range<usize> = 16..17;
+/// Many random choices hit a batch that no other replica has.
+const ATTEMPTS_MAX: usize = 30;
+
+#[derive(Clone, Debug)]
+enum Kind {
+    /// A sector of this size.
+    Zeroes(usize),
+    Garbage(usize),
+    /// One bit in these bytes of a header.
+    Flip(Range<usize>),
+}
+
+impl Kind {
+    fn choose(random: &SeededRandom) -> Kind {
+        let sector_bytes = any_of(random, &[512, 4096]);
+        let field = any_of(random, &[OFFSET, LENGTH, FORMAT]);
+        let sector = any_of(random, &[Kind::Zeroes(sector_bytes), Kind::Garbage(sector_bytes)]);
+        let flip = Kind::Flip(any_of(random, &[LEADER_EPOCH, LEADER_EPOCH, field]));
+        if random.below(3) == 0 { flip } else { sector }
+    }
+
+    /// Damages a segment at the batch with these positions.
+    fn apply(&self, segment: &mut [u8], batch: &Range<usize>, random: &SeededRandom) {
+        let within = |range: Range<usize>| batch.start + range.start + random.below(range.len() as u64) as usize;
+        let (position, len) = (within(0..any_of(random, &[HEADER_BYTES, batch.len()])), segment.len());
+        let sector = |size: usize| position / size * size..len.min((position / size + 1) * size);
+        match self {
+            Kind::Zeroes(size) => segment[sector(*size)].fill(0),
+            Kind::Garbage(size) => random.fill(&mut segment[sector(*size)]),
+            // A flip in the last byte gives the most plausible value.
+            Kind::Flip(field) => {
+                segment[any_of(random, &[within(field.clone()), batch.start + field.end - 1])] ^= 1 << random.below(8);
+            }
+        }
+    }
+}
+
+/// A segment before and after its damage.
+struct Damage {
+    kind: Kind,
+    path: PathBuf,
+    whole: Vec<u8>,
+    damaged: Vec<u8>,
+    /// The positions of the damaged batches.
+    positions: Range<usize>,
+}
+
+impl Damage {
+    fn write(&self, node: &Node) {
+        for (position, (old, new)) in
+            (0..).zip(self.whole.iter().zip(&self.damaged)).filter(|(_, (old, new))| old != new)
+        {
+            for bit in (0..8).filter(|bit| (old ^ new) & (1 << bit) != 0) {
+                node.disk.flip_bit(&self.path, 8 * position + bit).expect("the file exists");
+            }
+        }
+    }
+
+    fn remains(&self, node: &Node) -> bool {
+        let has_damage = |bytes: Vec<u8>| bytes.get(self.positions.clone()) == self.damaged.get(self.positions.clone());
+        let mut files = segments_beside(node, &self.path).filter(|path| path.file_name() == self.path.file_name());
+        files.any(|path| read(node, &path).is_none_or(has_damage))
+    }
+}
+
+impl Cluster<'_> {
+    /// Damages a node in one of the remaining `calls`, and waits for the repair. That counts as the one disk that a run may lose.
+    pub(super) fn damage_sector_once(&mut self, calls: usize) {
+        let Some(random) = self.pending_damage.as_ref().filter(|_| self.can_lose_disk()) else { return };
+        if random.below(calls.min(3) as u64) > 0 {
+            return;
+        }
+        let kind = Kind::choose(random);
+        let choose = |_| {
+            let index = random.below(self.nodes.len() as u64) as usize;
+            Some((index, self.choose_damage(&self.nodes[index], kind.clone(), random)?))
+        };
+        let Some((index, damage)) = (0..ATTEMPTS_MAX).find_map(choose) else { return };
+        let (id, scrubs_at_once) = (self.nodes[index].id, random.below(2) == 0);
+        info!(node = id, ?damage.kind, ?damage.path, ?damage.positions, "the disk damages a segment");
+        damage.write(&self.nodes[index]);
+        (self.pending_damage, self.has_lost_disk) = (None, true);
+        self.clients.has_disk_fault.set(true);
+        // Otherwise readers and the next start meet the damage first.
+        self.nodes[index].scrubs = scrubs_at_once;
+        self.run_for(self.random_duration(3_000));
+        self.restart_often(index);
+        self.run_for(self.random_duration(3_000));
+        self.nodes[index].scrubs = true;
+        self.run_until("the node repairs the segment", |cluster| {
+            cluster.clients.retired.get() == Some(id) || !damage.remains(&cluster.nodes[index])
+        });
+        self.clients.events.add(if matches!(kind, Kind::Flip(_)) {
+            Event::RepairedHeader
+        } else {
+            Event::RepairedSector
+        });
+    }
+
+    /// Returns `None` if the random choice is outside the fault model.
+    fn choose_damage(&self, node: &Node, kind: Kind, random: &SeededRandom) -> Option<Damage> {
+        let topic = any_of(random, &[TOPIC, TOPIC, OFFSETS_TOPIC, TRANSACTIONS_TOPIC]);
+        let is_compacted = topic != TOPIC || self.layout.features.cleanup.is_compacted;
+        // A move can leave a compacted log without the spare replica that a new copy needs.
+        let lacks_spare = is_compacted && self.layout.changes.moves_replicas;
+        let may_resemble_gap = is_compacted && matches!(&kind, Kind::Flip(field) if *field == OFFSET);
+        if lacks_spare || may_resemble_gap || !self.layout.is_replaceable(node.id) {
+            return None;
+        }
+        let paths = Vec::from_iter(segments(node).filter(|path| partition_of(path).is_some_and(|it| it.0 == topic)));
+        let path = often_last(&paths, random)?.clone();
+        let whole = read(node, &path)?;
+        let (stored, mut damaged) = (headers(&whole), whole.clone());
+        kind.apply(&mut damaged, &often_last(&stored, random)?.1, random);
+        let hit = Vec::from_iter(stored.iter().filter(|(_, at)| whole[at.clone()] != damaged[at.clone()]));
+        let (first, last) = (hit.first()?, hit.last()?);
+        let is_survived = self.is_known_durable(node, &path, &first.0) && self.is_replicated(node, &path, &last.0);
+        is_survived.then_some(Damage { kind, path, whole, damaged, positions: first.1.start..last.1.end })
+    }
+
+    /// Whether the journal or the recovery point covers a batch. The damage of another one looks like an interrupted write.
+    fn is_known_durable(&self, node: &Node, segment: &Path, batch: &BatchHeader) -> bool {
+        let may_bypass_journal =
+            node.options.log_dirs.large_write_bytes.is_some() || self.clients.has(Feature::LargeRecords);
+        let file = segment.ancestors().nth(2).expect("a log has a directory").join(offset_checkpoint::RECOVERY_POINT);
+        let points = offset_checkpoint::load(&node.disk, &file).unwrap_or_default();
+        let point = points.iter().find(|it| partition_of(segment) == Some((&*it.topic, it.partition)));
+        !may_bypass_journal || point.is_some_and(|point| batch.last_offset() < point.offset)
+    }
+
+    /// Whether the other replicas have copied a log up to this batch. Compaction and the tier can have removed it there.
+    fn is_replicated(&self, node: &Node, segment: &Path, batch: &BatchHeader) -> bool {
+        let follows = |(header, _): &(BatchHeader, _)| {
+            header.partition_leader_epoch == batch.partition_leader_epoch && header.last_offset() >= batch.last_offset()
+        };
+        let has_copy = |other: &&Node| {
+            let mut files = segments_beside(other, segment).filter_map(|path| read(other, &path));
+            files.any(|bytes| headers(&bytes).iter().any(follows))
+        };
+        let others = self.nodes.iter().filter(|other| other.id != node.id && self.layout.witness != Some(other.id));
+        others.filter(has_copy).count() + 1 >= self.layout.replicas()
+    }
+}
+
+fn often_last<'a, T>(items: &'a [T], random: &SeededRandom) -> Option<&'a T> {
+    let last = items.last()?;
+    Some(if random.below(3) == 0 { last } else { &items[random.below(items.len() as u64) as usize] })
+}
+
+fn partition_of(segment: &Path) -> Option<(&str, i32)> {
+    names::partition_in(segment.parent()?.file_name()?.to_str()?)
+}
+
+/// Returns a node's segments of the same partition.
+fn segments_beside(node: &Node, segment: &Path) -> impl Iterator<Item = PathBuf> {
+    segments(node).filter(move |path| partition_of(path) == partition_of(segment))
+}
+
+/// Returns the headers and the positions of the batches.
+fn headers(segment: &[u8]) -> Vec<(BatchHeader, Range<usize>)> {
+    let mut end = 0;
+    let locate = |batch: &[u8]| {
+        end += batch.len();
+        (BatchHeader::parse(batch).expect("a batch has a header"), end - batch.len()..end)
+    };
+    batches(segment).map(locate).collect()
+}
