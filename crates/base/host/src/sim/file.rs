@@ -172,13 +172,14 @@ impl Inode {
     }
 
     /// Removes the writes from the page cache that a failed flush has lost. Other pages do not differ from the disk, or are dirty.
-    fn evict_lost_writes(&self) {
+    fn evict_lost_writes(&self, position: usize) {
         let Content { now, durable, changes, has_lost_writes, .. } = &mut *self.0.lock();
-        if std::mem::take(has_lost_writes) {
-            let len = now.len();
-            now.clone_from(durable);
-            changes.iter().for_each(|change| change.apply(now));
-            now.resize(len, 0);
+        if *has_lost_writes && position <= now.len() {
+            let mut stored = durable.clone();
+            changes.iter().for_each(|change| change.apply(&mut stored));
+            stored.resize(now.len(), 0);
+            now[position..].copy_from_slice(&stored[position..]);
+            *has_lost_writes = position > 0;
         }
     }
 
@@ -313,8 +314,8 @@ impl File for SimFile {
     }
 
     fn evict_pages(&self, range: Range<u64>) {
-        if range.start == 0 && range.end >= self.inode.len() {
-            let _ = self.machine.while_running(self.boot, || self.inode.evict_lost_writes());
+        if range.end >= self.inode.len() {
+            let _ = self.machine.while_running(self.boot, || self.inode.evict_lost_writes(range.start as usize));
         }
     }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
-use protocol::records::{Batches, verify};
 use protocol::{DecodeError, ErrorCode, Reader, Uuid, Writer};
 use replica::Replica;
 use storage::{ReadLimit, ReadRequest};
@@ -110,10 +109,6 @@ async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Porti
     }
     // The next leader's truncation can overtake the read.
     partition.check_still_leads()?;
-    if Batches::new(&batches).any(|batch| batch.and_then(|(_, batch)| verify(batch)).is_err()) {
-        partition.log.suspect(offset);
-        return Err(ErrorCode::CorruptMessage);
-    }
     Ok(Portion { log_start, high_watermark, is_latest, batches })
 }
 

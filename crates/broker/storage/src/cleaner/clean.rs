@@ -122,7 +122,7 @@ impl Cleaning<'_> {
         }
     }
 
-    /// Scans a segment. The cleaned offset passes a skipped segment, and only the repair of a hole lowers it again. Without a hole, a later
+    /// Scans a segment. The cleaned offset passes a skipped segment, and only the end of a hole lowers it again. Without a hole, a later
     /// cleaning would remove the tombstones of that segment, and keep their values.
     fn confirm_damage(&self, base_offset: i64) -> Result<bool, CleanError> {
         let segment = self.log.segment_holding(base_offset).ok_or(CleanError::Canceled)?;
@@ -131,7 +131,7 @@ impl Cleaning<'_> {
             (self.pace)(bytes as usize)?;
         }
         let found = segment.findings().filter(|found| found.is_complete).ok_or(CleanError::Canceled)?;
-        Ok(found.holes.iter().any(|hole| !hole.positions.is_empty()))
+        Ok(found.has_damaged_bytes())
     }
 
     /// A new segment would turn the missing end of a file into a gap, and its other holes would count as repaired.

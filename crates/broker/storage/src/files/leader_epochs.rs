@@ -4,13 +4,15 @@ use std::fmt::Write;
 use std::ops::Range;
 use std::path::Path;
 
-use host::Disk;
+use host::{Disk, OpenMode};
 use protocol::records::{BatchHeader, NO_LEADER_EPOCH};
 
 use super::{FileError, Malformed, line_file, whole};
 
 /// Name of the file.
 pub const NAME: &str = "leader-epoch-checkpoint";
+/// A file with this extension has the CRC-32C of a list with several epochs. Apache Kafka ignores it.
+const CHECKSUM_EXTENSION: &str = "crc";
 
 /// The start of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,6 +99,18 @@ impl LeaderEpochs {
     pub(crate) fn contradict(&self, batch: &BatchHeader) -> bool {
         let stored = batch.partition_leader_epoch;
         stored != NO_LEADER_EPOCH && self.epoch_at(batch.last_offset()).is_some_and(|listed| listed != stored)
+    }
+
+    /// Returns the list with the epochs of `batches`, which end at `end_offset`. Returns `None` if the epochs would fall.
+    pub(crate) fn with_batches(&self, batches: &[EpochStart], end_offset: i64, log_end: i64) -> Option<LeaderEpochs> {
+        let start_offset = batches.first()?.start_offset;
+        let mut starts = Vec::from_iter(self.starts.iter().copied().filter(|it| it.start_offset < start_offset));
+        starts.extend(batches);
+        let next = self.epoch_at(end_offset).filter(|_| end_offset < log_end);
+        starts.extend(next.map(|epoch| EpochStart { epoch, start_offset: end_offset }));
+        starts.extend(self.starts.iter().filter(|it| it.start_offset >= end_offset));
+        starts.dedup_by_key(|it| it.epoch);
+        starts.is_sorted_by_key(|it| it.epoch).then_some(LeaderEpochs { starts, last_deleted: self.last_deleted })
     }
 
     /// Returns the largest epoch that is not above `epoch`, and its end offset, exclusive (OffsetForLeaderEpoch). Returns `None` if `epoch`
@@ -188,7 +202,25 @@ pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<LeaderEpochs, FileErr
 /// # Errors
 /// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Result<(), FileError> {
-    whole::store_whole(disk, path, encode(epochs).as_bytes())
+    whole::store_whole(disk, path, encode(epochs).as_bytes())?;
+    if let Some(checksum) = checksum(epochs) {
+        // It needs no flush. Without it, a start only compares more batches.
+        let file = disk.open(&path.with_extension(CHECKSUM_EXTENSION), OpenMode::ReadWrite);
+        let _ = file.and_then(|file| file.write_all_at(&checksum, 0));
+    }
+    Ok(())
+}
+
+/// Returns whether the epochs from the file at `path` match their checksum, if they have one.
+pub(crate) fn match_checksum(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Option<bool> {
+    let computed = checksum(epochs)?;
+    let stored = whole::load_whole(disk, &path.with_extension(CHECKSUM_EXTENSION)).ok()??;
+    Some(stored == computed)
+}
+
+/// A single epoch needs no checksum, because each batch confirms it.
+fn checksum(epochs: &LeaderEpochs) -> Option<[u8; 4]> {
+    (epochs.starts.len() > 1).then(|| crc32c::crc32c(encode(epochs).as_bytes()).to_be_bytes())
 }
 
 #[cfg(test)]

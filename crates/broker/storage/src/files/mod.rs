@@ -67,10 +67,13 @@ pub(crate) fn is_failure(error: &io::Error) -> bool {
     !is_missing && !passes
 }
 
-/// Lets recovery read what the disk has. After a failed flush, Linux keeps the unwritten pages in its cache, and no later flush writes
-/// them. The previous process can have ended before it learned of that failure.
-pub(crate) fn evict_unwritten_pages(file: &dyn host::File) {
-    file.evict_pages(0..i64::MAX.unsigned_abs());
+/// The kernel caches files in pieces of up to this size. It keeps a piece that is only partly inside the evicted range.
+const FOLIO_BYTES_MAX: u64 = 2 << 20;
+
+/// Lets the next reads from a position on see what the disk has. After a failed flush, Linux keeps the unwritten pages in its cache, and
+/// no later flush writes them. The previous process can have ended before it learned of that failure.
+pub(crate) fn evict_pages_from(file: &dyn host::File, position: u64) {
+    file.evict_pages(position - position % FOLIO_BYTES_MAX..i64::MAX.unsigned_abs());
 }
 
 impl FileError {

@@ -66,7 +66,7 @@ impl From<io::Error> for Unreadable {
 pub(super) fn recover(disk: &dyn Disk, path: &Path) -> Result<Option<(Superblock, Recovered)>, Unreadable> {
     let file = disk.open(path, OpenMode::DirectSync)?;
     // Some file systems have no direct I/O.
-    crate::files::evict_unwritten_pages(&*file);
+    crate::files::evict_pages_from(&*file, 0);
     let end = file.len()? / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
     let mut blocks = Blocks::new(&*file, end);
     let Superblocks { newest, is_doubtful, version, .. } = Superblocks::load(&*file)?;

@@ -8,6 +8,7 @@ use host::threads::{Mutex, RwLock};
 use protocol::records::{BatchError, Batches, read_end_txn, verify};
 
 use super::fetched::check_follows;
+use super::read::Load;
 use super::validate::CheckedBatch;
 use super::{Log, Position};
 use crate::{AppendError, StorageError};
@@ -67,8 +68,8 @@ impl Log {
     /// # Errors
     /// The records of this log stay unchanged. The copy can be partly truncated, and the next call continues from there.
     ///
-    /// - `Storage`: a disk error in either log, or a refusal of the copy.
-    /// - `Invalid`: a batch is damaged, or its leader epoch contradicts the epochs of this log. A retry fails too.
+    /// - `Storage`: a disk error in either log, a damaged batch, or a refusal of the copy.
+    /// - `Invalid`: the leader epochs of the batches fall. A retry fails too.
     /// - `LargerThanJournal`: the batches do not fit into the journal of the copy.
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
         *self.moving.copy.lock() = Arc::downgrade(copy);
@@ -82,7 +83,7 @@ impl Log {
                 last_deleted.filter(|last| last.start_offset + 1 == copy.log_start_offset());
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
-            let read = self.read_whole_run(offset, limit);
+            let read = self.read_whole_run(offset, limit, Load::Verified);
             if offset < self.log_start_offset() {
                 // Retention has overtaken the copy. The read can have skipped a marker, whose transaction would stay open.
                 continue;

@@ -1,25 +1,27 @@
-//! Compares the leader epoch file, which has no checksum, with the batches.
+//! Compares the leader epoch file with the batches.
 
 use protocol::records::BatchHeader;
 
 use super::Log;
 use crate::StorageError;
-use crate::files::leader_epochs::{self, LeaderEpochs};
+use crate::cleaner::CleanError;
+use crate::files::leader_epochs::{self, EpochStart, LeaderEpochs};
 
-/// A start checks only the newest epochs, because each needs a search in a segment. Replicas diverge in these epochs.
+/// Each check needs a search in a segment. In a file that matches its checksum, only the newest epochs can be outdated.
 const CHECKED_EPOCHS_MAX: usize = 2;
 
 impl Log {
     /// Rebuilds the leader epochs if the batches contradict them. All records must be in segments.
-    pub(super) fn verify_epochs(&self) -> Result<(), StorageError> {
+    pub(super) fn verify_epochs(&self, match_checksum: Option<bool>) -> Result<(), StorageError> {
         let (start, end, epochs) = (self.log_start_offset(), self.log_end_offset(), self.epochs());
-        let checked = epochs.iter().rev().take(CHECKED_EPOCHS_MAX).chain(epochs.first());
+        let count = if match_checksum == Some(true) { CHECKED_EPOCHS_MAX } else { epochs.len() };
+        let checked = epochs.iter().rev().take(count).chain(epochs.first());
         let boundaries = checked.map(|epoch| epoch.start_offset).filter(|offset| *offset > start);
         let last_epoch = self.segments.read().last().and_then(|active| active.known_last_epoch());
         let is_end_confirmed = last_epoch.is_some() && last_epoch == self.latest_epoch();
         let last = (!is_end_confirmed).then_some(end - 1);
         for offset in boundaries.flat_map(|offset| [offset - 1, offset]).chain(last) {
-            if offset >= start && !self.epochs_match_batch(offset)? {
+            if offset >= start && self.refutes_epochs(offset, match_checksum)? {
                 return self.rebuild_epochs();
             }
         }
@@ -53,25 +55,60 @@ impl Log {
         match self.stored_batch(offset).map(|stored| stored.map(|(batch, _)| batch).or(in_tail)) {
             Ok(Some(batch)) if batch.partition_leader_epoch >= 0 => Ok(Some(batch)),
             Err(error) if error.disk_error().is_some() => Err(error),
-            _ => Ok(None),
+            Err(_) => {
+                self.suspect(offset);
+                Ok(None)
+            }
+            Ok(_) => Ok(None),
         }
     }
 
-    fn epochs_match_batch(&self, offset: i64) -> Result<bool, StorageError> {
-        let Some(batch) = self.batch_with_epoch(offset)? else { return Ok(true) };
+    /// Returns whether the batch at an offset shows that the list is wrong. If the batch can be the wrong one, a repair decides.
+    fn refutes_epochs(&self, offset: i64, match_checksum: Option<bool>) -> Result<bool, StorageError> {
+        let Some(batch) = self.batch_with_epoch(offset)? else { return Ok(false) };
         let offsets = [batch.base_offset.max(self.log_start_offset()), batch.last_offset()];
-        let [first, last] = offsets.map(|offset| self.epochs.read().epoch_at(offset));
-        let Some(epoch) = first.filter(|_| first == last) else { return Ok(false) };
-        Ok(epoch == batch.partition_leader_epoch || self.is_flipped(&batch, epoch)?)
+        let [first, last] = offsets.map(|offset| self.listed_epoch(offset));
+        if first.is_none() || first != last {
+            return Ok(true);
+        }
+        if first == Some(batch.partition_leader_epoch) {
+            return Ok(false);
+        }
+        let adjacent = [self.batch_with_epoch(batch.base_offset - 1)?, self.batch_with_epoch(batch.next_offset())?];
+        let mut others = adjacent.iter().flatten().filter(|other| other.base_offset != batch.base_offset);
+        let is_refuted = match_checksum == Some(false) || others.any(|other| self.epochs.read().contradict(other));
+        if !is_refuted {
+            self.suspect(batch.last_offset());
+        }
+        Ok(is_refuted)
+    }
+
+    /// Lists the epochs of the `batches` that other replicas have sent for a hole, which ends at `end_offset`.
+    pub(super) fn adopt_epochs(
+        &self,
+        batches: &[EpochStart],
+        end_offset: i64,
+        truncation_count: u64,
+    ) -> Result<(), CleanError> {
+        let start = self.log_start_offset();
+        if batches.iter().all(|batch| self.listed_epoch(batch.start_offset.max(start)) == Some(batch.epoch)) {
+            return Ok(());
+        }
+        let mut state = self.destage.lock();
+        self.check_current(truncation_count)?;
+        let mut epochs = self.epochs.write();
+        let Some(adopted) = epochs.with_batches(batches, end_offset, self.log_end_offset()) else { return Ok(()) };
+        *epochs = adopted;
+        drop(epochs);
+        state.stored_epochs = None;
+        Ok(self.flush_epochs(&mut state)?)
     }
 
     /// Returns the leader epoch of a stored batch without a flipped bit. `None` for a deleted batch, whose epoch the log has forgotten.
     pub(super) fn true_epoch(&self, batch: &BatchHeader) -> Option<i32> {
         let stored = batch.partition_leader_epoch;
-        let listed = self.epochs.read().epoch_at(batch.last_offset()).unwrap_or(stored);
-        // An unreadable neighbor does not confirm the stored epoch.
-        let is_flipped = listed != stored && self.is_flipped(batch, listed).unwrap_or(true);
-        let epoch = || if is_flipped { listed } else { self.higher_epoch_around(batch).unwrap_or(stored) };
+        let listed = self.listed_epoch(batch.last_offset()).filter(|listed| *listed != stored);
+        let epoch = || listed.or_else(|| self.higher_epoch_around(batch)).unwrap_or(stored);
         (batch.last_offset() >= self.log_start_offset()).then(epoch)
     }
 
@@ -81,16 +118,6 @@ impl Log {
         let after = self.epochs.read().epoch_at(batch.next_offset()).filter(|it| *it > batch.partition_leader_epoch)?;
         let before = self.batch_with_epoch(batch.base_offset - 1).ok()??;
         (before.partition_leader_epoch == after).then_some(after)
-    }
-
-    /// Returns whether a flipped bit of the batch explains why it lacks the expected epoch: no adjacent batch shares its epoch.
-    fn is_flipped(&self, batch: &BatchHeader, expected: i32) -> Result<bool, StorageError> {
-        let difference = (expected ^ batch.partition_leader_epoch).cast_unsigned();
-        let adjacent = [self.batch_with_epoch(batch.base_offset - 1)?, self.batch_with_epoch(batch.next_offset())?];
-        let others: Vec<_> = adjacent.iter().flatten().filter(|other| other.base_offset != batch.base_offset).collect();
-        let is_shared = others.iter().any(|other| other.partition_leader_epoch == batch.partition_leader_epoch);
-        // No damaged digit of the file flips a single high bit.
-        Ok(difference.is_power_of_two() && !is_shared && (!others.is_empty() || difference >= 16))
     }
 
     fn rebuild_epochs(&self) -> Result<(), StorageError> {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::records::{BatchError, BatchHeader, Batches, ErasedRecords, verify};
+use protocol::records::{BatchError, BatchHeader, Batches, ErasedRecords};
 use thiserror::Error;
 
-use super::read::RUN_BYTES;
+use super::read::{Load, RUN_BYTES};
 use super::{INFLATED_BYTES_MAX, Log, ReadLimit, ReadRequest, SliceData};
 use crate::cleaner::{CleanError, Output};
 use crate::files::{names, remove_if_there};
@@ -144,14 +144,10 @@ impl Log {
         let max_bytes = if erased.overlaps(offset + 1..offset + 2) { RUN_BYTES } else { 1 };
         let request = ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LogEnd };
         let end_offset = self.log_end_offset();
-        let read = || self.load(self.read_below(&request, end_offset)?);
+        let read = || self.load_with(self.read_below(&request, end_offset)?, Load::Verified);
         let run = match self.segment_holding(offset) {
             Some(segment) if segment.has_damaged_bytes(offset) => return Search::PossibleAt(offset),
-            // A read that continues an earlier one does not check the offsets of its first batch.
-            Some(segment) if self.is_below_tail(offset) => segment.borrow_file(|| {
-                segment.locate(offset, segment.size())?;
-                read()
-            }),
+            Some(segment) if self.is_below_tail(offset) => segment.borrow_file(read),
             _ => read(),
         };
         match run {
@@ -161,25 +157,15 @@ impl Log {
         }
     }
 
-    /// No checksum covers the offsets, and only those of the first batch are freshly checked. So the next search begins at any doubtful
-    /// batch. That includes a batch after a gap, until its successor confirms the gap.
-    fn search_run(&self, erased: &ErasedRecords, offset: i64, run: &[u8]) -> Search {
-        let (mut confirmed_end, mut previous_end) = (offset, None);
-        for batch in Batches::new(run) {
-            let checked = batch.and_then(|(header, bytes)| {
-                check_within(&header, previous_end.unwrap_or(0)..i64::MAX)?;
-                Ok((verify(bytes)?, self.erase_stored(erased, bytes)?))
-            });
-            let header = match checked {
-                Ok((header, None)) => header,
-                Ok((header, Some(_))) if previous_end.is_none() => return Search::PossibleAt(header.last_offset()),
-                Err(_) if previous_end.is_none() => return Search::PossibleAt(offset),
-                _ => break,
-            };
-            confirmed_end = previous_end.filter(|end| *end < header.base_offset).unwrap_or(header.next_offset());
-            previous_end = Some(header.next_offset());
+    fn search_run(&self, erased: &ErasedRecords, offset: i64, verified: &[u8]) -> Search {
+        let mut end_offset = offset;
+        for (header, batch) in Batches::new(verified).flatten() {
+            if !matches!(self.erase_stored(erased, batch), Ok(None)) {
+                return Search::PossibleAt(header.last_offset());
+            }
+            end_offset = header.next_offset();
         }
-        Search::AbsentBelow(confirmed_end)
+        Search::AbsentBelow(end_offset)
     }
 
     fn rewrite_without(

@@ -1,14 +1,14 @@
-//! Reads committed records for the tier. No repair reaches a tiered record, so an export checks more than a fetch does.
+//! Reads committed records for the tier. No repair reaches a tiered record, so an export waits for the repair of local damage.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
-use protocol::records::{BatchError, BatchHeader, set_base_offset_and_epoch, verify};
+use bytes::Bytes;
+use protocol::records::{BatchError, BatchHeader, Batches};
 use thiserror::Error;
 
-use super::read::RUN_BYTES;
-use super::{Log, ReadLimit, ReadRequest};
+use super::Log;
+use super::read::{Load, run_from};
 use crate::files::leader_epochs::EpochStart;
 use crate::files::producer_snapshot;
 use crate::segment::{Segment, check_within};
@@ -116,7 +116,7 @@ impl Export {
         if was_stable && is_stable() { aborted.ok_or(ExportError::Unproven) } else { Err(ExportError::Changed) }
     }
 
-    /// Returns about 1 MiB of verified batches without erased records, or `None` at the end. Corrects damaged leader epochs.
+    /// Returns about 1 MiB of verified batches without erased records, or `None` at the end.
     ///
     /// # Errors
     /// See [`ExportError`].
@@ -135,8 +135,7 @@ impl Export {
     /// # Errors
     /// See [`ExportError`].
     pub fn finish(self) -> Result<Exported, ExportError> {
-        let producers =
-            self.checked(self.check_last_epoch().and_then(|()| self.log.rebuild_producers(self.offsets.end)))?;
+        let producers = self.checked(self.log.rebuild_producers(self.offsets.end))?;
         let producers = producer_snapshot::encode(producers.to_full_snapshot(), None).into();
         Ok(Exported { end_offset: self.next_offset, epochs: self.epochs, producers })
     }
@@ -150,77 +149,30 @@ impl Export {
     }
 
     fn read_run(&mut self) -> Result<Option<Bytes>, StorageError> {
-        let mut run = self.load().inspect_err(|_| self.log.suspect(self.next_offset))?;
-        let (mut position, mut gap) = (0, None);
-        while position < run.len() {
-            let offset = self.next_offset;
-            let header = self.accept(&mut run[position..]).map_err(|fault| {
-                // The previous batch is the damaged one if its gap is not real.
-                self.log.damage_at(gap.unwrap_or(offset), fault)
-            })?;
-            position += header.size_in_bytes();
-            gap = (header.base_offset > offset).then_some(offset);
+        self.log.check_whole(self.next_offset)?;
+        let data = self.log.read_visible(&run_from(self.next_offset), self.offsets.end)?;
+        let run = self.log.load_with(data, Load::Verified)?;
+        for batch in Batches::new(run.as_deref().unwrap_or_default()) {
+            let accepted = batch.and_then(|(header, _)| self.accept(header.following(self.next_offset)));
+            accepted.map_err(|fault| self.log.damage_at(self.next_offset, fault))?;
         }
-        // Only the next batch tells a gap from a flipped offset. A search compares both.
-        if let Some(offset) = gap
-            && let Some(segment) = self.log.segment_holding(offset)
-        {
-            segment.locate(offset, segment.size()).inspect_err(|error| self.log.suspect_after(error, &segment))?;
-        }
-        Ok((!run.is_empty()).then(|| run.freeze()))
+        Ok(run.filter(|run| !run.is_empty()))
     }
 
-    fn load(&self) -> Result<BytesMut, StorageError> {
-        let (log, offset) = (&self.log, self.next_offset);
-        let request =
-            ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::HighWatermark };
-        log.check_whole(offset)?;
-        let data = log.read_visible(&request, self.offsets.end)?;
-        Ok(log.load(data)?.unwrap_or_default().into())
-    }
-
-    /// Checks the first of these batches. Its checksum covers neither its offset nor its leader epoch.
-    fn accept(&mut self, batches: &mut [u8]) -> Result<BatchHeader, BatchError> {
-        let size = BatchHeader::parse(batches)?.size_in_bytes().min(batches.len());
-        let header = verify(&batches[..size])?.following(self.next_offset);
+    /// Checks that a batch continues the export.
+    fn accept(&mut self, header: BatchHeader) -> Result<(), BatchError> {
         // DeleteRecords can cut inside a batch, and the empty batch of an accepted loss replaces several batches.
         let may_be_cut = self.next_offset == self.offsets.start
             && header.last_offset() >= self.next_offset
             && (self.next_offset == self.log.log_start_offset() || header.records_count == 0);
         check_within(&header, if may_be_cut { 0 } else { self.next_offset }..self.offsets.end)?;
-        let epoch = self.epoch_of(&header);
-        if !header.is_legacy() {
-            set_base_offset_and_epoch(batches, header.base_offset, epoch);
-        }
-        if epoch > self.last_epoch() {
+        // A replica discards its log if its list has another epoch for the tier's last record.
+        if let Some(epoch) = self.log.listed_epoch(header.last_offset())
+            && self.epochs.last().is_none_or(|last| last.epoch < epoch)
+        {
             self.epochs.push(EpochStart { epoch, start_offset: header.base_offset.max(self.next_offset) });
         }
         self.next_offset = header.next_offset();
-        Ok(header)
-    }
-
-    /// The log's list of epochs decides if the batch is out of order.
-    fn epoch_of(&self, header: &BatchHeader) -> i32 {
-        let possible = self.last_epoch().max(0)..=self.listed_epoch(self.offsets.end - 1);
-        let own = self.log.true_epoch(header).filter(|epoch| possible.contains(epoch));
-        own.unwrap_or_else(|| self.listed_epoch(header.last_offset()))
-    }
-
-    /// A replica discards its log if its list has another epoch for the tier's last record.
-    fn check_last_epoch(&self) -> Result<(), StorageError> {
-        let last = self.next_offset - 1;
-        if last < self.offsets.start || self.last_epoch() == self.listed_epoch(last) {
-            return Ok(());
-        }
-        let fault = BatchError::InvalidRecord("the leader epoch of a batch contradicts leader-epoch-checkpoint");
-        Err(self.log.damage_at(last, fault))
-    }
-
-    fn last_epoch(&self) -> i32 {
-        self.epochs.last().map_or(-1, |last| last.epoch)
-    }
-
-    fn listed_epoch(&self, offset: i64) -> i32 {
-        self.log.epochs.read().epoch_at(offset).unwrap_or(-1)
+        Ok(())
     }
 }

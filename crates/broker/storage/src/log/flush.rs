@@ -184,7 +184,7 @@ impl Log {
     }
 
     /// Replaces the leader epoch file if it is outdated. It is on disk when this returns.
-    fn flush_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
+    pub(super) fn flush_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
         let mut epochs = self.epochs.read().clone();
         let has_committed_record = self.status.has_role() && self.high_watermark() > self.log_start_offset();
         if !has_committed_record {

@@ -9,7 +9,8 @@ use protocol::Uuid;
 use super::Log;
 use super::gaps::BOUNDARY_OFFSETS;
 use crate::StorageError;
-use crate::files::names;
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::{evict_pages_from, names};
 use crate::segment::{Findings, Hole, HoleScan, Segment, SegmentError};
 
 /// A check of all batches of a segment. The log knows the holes when it ends.
@@ -18,11 +19,17 @@ pub struct Scan {
     segment: Arc<Segment>,
     /// With the log's number of cut segments at the first step.
     progress: Option<(HoleScan, u64)>,
+    is_suspect: bool,
 }
 
 impl Scan {
     pub(crate) fn new(log: &Arc<Log>, segment: Arc<Segment>) -> Scan {
-        Scan { log: Arc::clone(log), segment, progress: None }
+        Scan { log: Arc::clone(log), segment, progress: None, is_suspect: false }
+    }
+
+    /// Checks a segment in which a reader has met damage.
+    pub(crate) fn of_suspect(log: &Arc<Log>, segment: Arc<Segment>) -> Scan {
+        Scan { is_suspect: true, ..Scan::new(log, segment) }
     }
 
     /// Returns the log of the segment.
@@ -40,11 +47,16 @@ impl Scan {
     /// # Errors
     /// The process has too many open files. An unreadable file is no error, but a hole.
     pub fn step(&mut self) -> Result<u64, StorageError> {
-        let Scan { log, segment, progress } = self;
+        let Scan { log, segment, progress, is_suspect } = self;
         let (scan, segment_cuts) = progress.get_or_insert_with(|| log.begin_scan(segment));
         let bytes = segment.borrow_file(|| scan.step(segment))?;
         if bytes == 0 {
-            log.end_scan(segment, scan.finish(segment), *segment_cuts);
+            let findings = scan.finish(segment);
+            // The disk is whole, so the reader may have met a damaged page in the cache.
+            if *is_suspect && !findings.has_damaged_bytes() {
+                let _ = segment.borrow_file(|| segment.log_file().map(|file| evict_pages_from(&*file, 0)));
+            }
+            log.end_scan(segment, findings, *segment_cuts);
         }
         Ok(bytes)
     }
@@ -63,10 +75,19 @@ impl Log {
             segment.release_file();
         }
         let offsets = segment.base_offset()..self.end_of(segment);
-        (HoleScan::new(segment.size(), offsets, self.log_start_offset()), state.segment_cuts)
+        // A truncation removes epochs before their batches.
+        let epochs = if self.is_truncating() { LeaderEpochs::default() } else { self.epochs.read().within(&offsets) };
+        (HoleScan::new(segment.size(), offsets, self.log_start_offset()).with_epochs(epochs), state.segment_cuts)
     }
 
     fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, segment_cuts: u64) {
+        // The cleaner may have skipped a segment that was unreadable for a while. It must see those keys before it removes tombstones.
+        let has_healed =
+            segment.findings().is_some_and(|known| known.has_damaged_bytes()) && !findings.has_damaged_bytes();
+        let clean_again = || Ok(self.context.lower_cleaned_offsets([(self.id(), segment.base_offset())])?);
+        if has_healed && self.may_be_compacted() && self.rewriting(clean_again).is_err() {
+            return self.context.suspects.add(self, segment);
+        }
         let state = self.destage.lock();
         if self.position_of(std::slice::from_ref(segment)).is_none() || self.is_deleted() || self.is_closed() {
             return;
@@ -160,7 +181,7 @@ impl Log {
             missing_bytes: segment.missing_bytes(offsets.start),
             offsets,
             positions: size..size,
-            crc: None,
+            ..Hole::default()
         };
         let holes = Vec::from_iter((!offsets.is_empty()).then(|| hole(offsets)));
         segment.set_findings(Findings { holes, ..Findings::default() });

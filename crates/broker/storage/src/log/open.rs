@@ -76,6 +76,8 @@ struct Loaded {
     producers_end: i64,
     was_compacted: bool,
     epochs: LeaderEpochs,
+    /// `None` if the leader epoch file has no checksum.
+    epochs_match_checksum: Option<bool>,
     recovery: LogRecovery,
     /// Offset of the producer snapshot that does not belong to a segment.
     snapshot: Option<i64>,
@@ -139,7 +141,10 @@ fn load(
     now_ms: i64,
 ) -> Result<Loaded, StorageError> {
     let bases = files.segments();
-    let mut epochs = match leader_epochs::load(&*partition_dir.disk, &partition_dir.path.join(leader_epochs::NAME)) {
+    let (disk, path) = (&*partition_dir.disk, partition_dir.path.join(leader_epochs::NAME));
+    let stored = leader_epochs::load(disk, &path);
+    let epochs_match_checksum = stored.as_ref().ok().and_then(|it| leader_epochs::match_checksum(disk, &path, it));
+    let mut epochs = match stored {
         Err(error @ FileError::Malformed { .. }) => {
             tracing::warn!(%error, "the broker restores a damaged leader epoch file from the log");
             epochs_in(partition_dir, &bases)?
@@ -169,6 +174,7 @@ fn load(
         producers_end: snapshot_offset,
         was_compacted: files.was_compacted,
         epochs,
+        epochs_match_checksum,
         recovery: LogRecovery::default(),
         finished: files.clean,
     };
@@ -362,6 +368,7 @@ impl Log {
             producers_end: start_offset,
             was_compacted: false,
             epochs: LeaderEpochs::default(),
+            epochs_match_checksum: None,
             recovery: LogRecovery::default(),
             snapshot: None,
             finished: false,
@@ -417,7 +424,7 @@ impl Log {
         let flushed_min = if files.has_lost_recovery_point { files_start } else { 0 };
         let first = loaded.segments.first().filter(|_| !files.knows_log_start).map_or(0, |first| first.base_offset());
         let points = (files.recovery_point.max(flushed_min), files_start.max(first));
-        let producers_end = loaded.producers_end;
+        let Loaded { producers_end, epochs_match_checksum, .. } = loaded;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
         log.destage.lock().unflushed_ends = unflushed_ends(&files.entries).collect();
         log.remove_marks(&mut log.destage.lock(), log.recovery_point())?;
@@ -435,7 +442,7 @@ impl Log {
             // The next shutdown must store a new snapshot.
             log.destage.lock().finished = false;
         }
-        log.verify_epochs()?;
+        log.verify_epochs(epochs_match_checksum)?;
         if !files.clean {
             log.flush_recovered(&files.replay)?;
         }

@@ -5,10 +5,10 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use protocol::compression::Compression;
 use protocol::records::{
-    BatchBuilder, BatchHeader, Batches, empty_batch, end_txn_marker, set_base_offset_and_epoch, verify,
+    BatchBuilder, BatchHeader, Batches, HEADER_BYTES, empty_batch, end_txn_marker, set_base_offset_and_epoch, verify,
 };
 
-use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::segment::Hole;
 use crate::{AbortedTransaction, ProducerEntry};
 
@@ -31,17 +31,26 @@ pub(super) struct Patch {
     /// In the order of their offsets.
     pub(super) batches: Vec<(BatchHeader, Bytes)>,
     pub(super) lost: Vec<Range<i64>>,
+    /// Whether the patch has the hole's intact batch, and no replica has confirmed its leader epoch.
+    is_doubted: bool,
 }
 
 impl Patch {
     pub(super) fn new(hole: Hole, log_start: i64) -> Patch {
-        let wanted = hole.offsets.start.max(log_start)..hole.offsets.end;
-        Patch { hole, wanted, batches: Vec::new(), lost: Vec::new() }
+        let start = hole.intact.as_ref().map_or(hole.offsets.start, |(own, _)| own.last_offset());
+        let wanted = start.max(log_start)..hole.offsets.end;
+        let batches = Vec::from_iter(hole.intact.clone());
+        Patch { is_doubted: hole.intact.is_some(), hole, wanted, batches, lost: Vec::new() }
     }
 
     /// Takes the batches that continue the patch. `belongs` says whether a batch is one of this log. Returns the offset below which the
     /// replica has no further records.
     pub(super) fn take(&mut self, records: &[u8], has_gaps: bool, belongs: impl Fn(&BatchHeader) -> bool) -> i64 {
+        if let Some((own, _)) = &self.hole.intact {
+            self.is_doubted = verified(records).next().is_none_or(|(offered, _)| offered != *own);
+            self.wanted.start = self.wanted.end;
+            return self.wanted.end;
+        }
         for (header, batch) in verified(records) {
             let header = header.following(self.wanted.start);
             if header.base_offset > self.wanted.start && !has_gaps {
@@ -63,11 +72,30 @@ impl Patch {
         self.wanted.start
     }
 
-    /// Notes that no replica has the next offsets.
+    /// Notes that no replica has the next offsets. An intact batch is never lost.
     pub(super) fn lose_below(&mut self, offset: i64) {
+        if self.hole.intact.is_some() {
+            self.wanted.start = self.wanted.end;
+            return;
+        }
         let start = self.lost.pop_if(|last| last.end == self.wanted.start).map_or(self.wanted.start, |last| last.start);
         self.wanted.start = offset.clamp(self.wanted.start, self.wanted.end);
         self.lost.push(start..self.wanted.start);
+    }
+
+    /// Returns the leader epoch and the offset of each batch that another replica has.
+    pub(super) fn offered_epochs(&self) -> Vec<EpochStart> {
+        let headers = self.batches.iter().map(|(header, _)| header);
+        let starts = headers.map(|it| EpochStart { epoch: it.partition_leader_epoch, start_offset: it.base_offset });
+        starts.filter(|start| start.epoch >= 0 && !self.is_doubted).collect()
+    }
+
+    /// Gives each batch its listed leader epoch.
+    pub(super) fn correct_epochs(&mut self, epochs: &LeaderEpochs) {
+        for (header, batch) in self.batches.iter_mut().filter(|(header, _)| epochs.contradict(header)) {
+            header.partition_leader_epoch = epochs.epoch_at(header.last_offset()).unwrap_or(-1);
+            *batch = [&header.to_bytes()[..], &batch[HEADER_BYTES..]].concat().into();
+        }
     }
 
     pub(super) fn size_bytes(&self) -> u64 {
@@ -77,7 +105,7 @@ impl Patch {
     /// Returns the batches that the hole had, if they are certain: one with the same checksum and size, or all records with the same size.
     /// Another replica of a compacted log can keep a value whose tombstone this log has removed, or lack a tombstone that this log needs.
     pub(super) fn original_batches(&self) -> Option<&[(BatchHeader, Bytes)]> {
-        let Hole { offsets, positions, crc, missing_bytes } = &self.hole;
+        let Hole { offsets, positions, crc, missing_bytes, .. } = &self.hole;
         let size_bytes = positions.end - positions.start + missing_bytes;
         let same =
             self.batches.iter().find(|(header, batch)| Some(header.crc) == *crc && batch.len() as u64 == size_bytes);
@@ -114,7 +142,7 @@ impl Patch {
 }
 
 /// Returns the batches before the first damaged one.
-pub(super) fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
+fn verified(records: &[u8]) -> impl Iterator<Item = (BatchHeader, &[u8])> {
     Batches::new(records).map_while(|batch| batch.ok().filter(|(_, bytes)| verify(bytes).is_ok()))
 }
 

@@ -2,15 +2,27 @@
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
+use crate::files::leader_epochs::LeaderEpochs;
 use crate::segment::{BatchChecker, Segment, SegmentRange};
 use crate::tail::Tail;
 use crate::{ReadError, StorageError};
 
 /// Bytes per read when batches are only inspected.
 pub(super) const RUN_BYTES: usize = 1024 * 1024;
+
+/// How [`Log::load_with`] reads a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    /// Through the page cache, for a caller that can use damaged batches.
+    Unverified,
+    /// Through the page cache.
+    Verified,
+    /// Past the page cache, which can hide the damage of the disk.
+    VerifiedOnDisk,
+}
 
 impl Log {
     /// Reads whole batches, starting with the one that contains `offset`. Returns references to batches in memory, or a range of a segment
@@ -121,7 +133,8 @@ impl Log {
             if let Some(range) = range.inspect_err(|error| self.suspect_after(error, &current))? {
                 let SegmentRange { position, len, base_offset, end_offset } = range;
                 let offsets = base_offset..end_offset;
-                let epochs = self.epochs.read().within(&offsets);
+                let is_unlisted = current.findings().is_some_and(|found| found.has_unlisted_epochs);
+                let epochs = if is_unlisted { LeaderEpochs::default() } else { self.epochs.read().within(&offsets) };
                 let check = self.context.suspects.watch(self, &current, BatchChecker::new(len, offsets, epochs));
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
                 let may_have_empty_batches = current.has_empty_batches();
@@ -194,38 +207,48 @@ impl Log {
     }
 
     /// Like [`read_run`](Log::read_run) for a copy of the log, which must not skip a hole.
-    pub(super) fn read_whole_run(&self, offset: i64, limit: i64) -> Result<Option<Bytes>, StorageError> {
+    pub(super) fn read_whole_run(&self, offset: i64, limit: i64, load: Load) -> Result<Option<Bytes>, StorageError> {
         self.check_whole(offset)?;
-        self.read_run(offset, limit)
+        self.load_with(self.read_below(&run_from(offset), limit)?, load)
     }
 
-    /// Returns whole batches from an offset on, copied if they are in a file. Returns `None` if there are none below `limit`. It skips
+    /// Returns whole, unverified batches from an offset on. Returns `None` if there are none below `limit`. It skips
     /// the segments that retention has deleted, so a caller that needs each batch must check the start of the log afterwards.
     pub(super) fn read_run(&self, offset: i64, limit: i64) -> Result<Option<Bytes>, StorageError> {
-        let request = ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd };
-        self.load(self.read_below(&request, limit)?)
+        self.load_with(self.read_below(&run_from(offset), limit)?, Load::Unverified)
     }
 
     /// Copies the batches of a read into one buffer, or returns `None` if there are none. Can block on disk I/O.
     ///
     /// # Errors
-    /// `Io` if the file is unreadable.
+    /// The file is unreadable, or a batch fails the [`BatchChecker`]. The segment is then a [suspect](crate::LogDir::next_suspect). A
+    /// failed disk takes the log directory offline.
     pub fn load(&self, data: SliceData) -> Result<Option<Bytes>, StorageError> {
+        self.load_with(data, Load::Verified).inspect_err(|error| self.handle_disk_error(error))
+    }
+
+    pub(super) fn load_with(&self, data: SliceData, load: Load) -> Result<Option<Bytes>, StorageError> {
         match data {
             SliceData::Empty => Ok(None),
-            SliceData::Memory(batches) => {
-                let mut run = BytesMut::new();
-                batches.iter().for_each(|batch| run.extend_from_slice(batch));
-                Ok(Some(run.freeze()))
-            }
-            SliceData::File { file, position, len, .. } => {
+            SliceData::Memory(batches) => Ok(Some(batches.concat().into())),
+            SliceData::File { file, position, len, base_offset, mut check, .. } => {
                 let mut bytes = vec![0; len];
-                let read = file.read_exact_at(&mut bytes, position);
-                read.map_err(|source| StorageError::io(&self.partition_dir.path, source))?;
+                let read = match load {
+                    Load::VerifiedOnDisk => file.read_exact_uncached_at(&mut bytes, position),
+                    Load::Verified | Load::Unverified => file.read_exact_at(&mut bytes, position),
+                };
+                read.inspect_err(|_| check.suspect()).map_err(|source| StorageError::io(self.dir(), source))?;
+                if load != Load::Unverified {
+                    check.feed(&bytes).map_err(|fault| self.damage_at(base_offset, fault))?;
+                }
                 Ok(Some(bytes.into()))
             }
         }
     }
+}
+
+pub(super) fn run_from(offset: i64) -> ReadRequest {
+    ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd }
 }
 
 fn read_tail(tail: &Tail, request: &ReadRequest, limit: i64) -> SliceData {

@@ -10,7 +10,8 @@ use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, read_end_txn};
 
 use super::Log;
-use super::patch::{Offer, Patch, verified};
+use super::patch::{Offer, Patch};
+use super::read::Load;
 use crate::cleaner::{CleanError, Output};
 use crate::files::names;
 use crate::segment::{Findings, Hole, Segment};
@@ -84,13 +85,8 @@ impl Log {
         if let Some(hole) = self.holes().iter().find(|hole| hole.contains(&offset)) {
             return Ok(Offer::DamagedBelow(hole.end));
         }
-        let run = self.read_whole_run(offset, end)?.unwrap_or_default();
-        let size: usize = verified(&run).map(|(_, batch)| batch.len()).sum();
-        if size < run.len() {
-            self.suspect(offset);
-        }
-        let is_usable = size > 0 && offset >= self.log_start_offset();
-        let batches = self.without_erased(run.slice(..size)).ok().filter(|_| is_usable);
+        let run = self.read_whole_run(offset, end, Load::VerifiedOnDisk)?.filter(|_| offset >= self.log_start_offset());
+        let batches = run.and_then(|run| self.without_erased(run).ok());
         batches.map(Offer::Batches).ok_or(StorageError::Failing("the batch is damaged".into()))
     }
 }
@@ -105,12 +101,17 @@ impl Repair {
     /// Takes what fits of a replica's answer for the [wanted](Repair::wanted) offset. Returns the offset below which that replica has nothing
     /// more. The leader epochs prove that a batch belongs to this log. So does a committed offset, if both replicas `are_in_sync`.
     pub fn offer(&mut self, offer: &Offer, are_in_sync: bool) -> i64 {
-        let belongs = |header: &BatchHeader| {
-            self.log.epochs.read().epoch_at(header.last_offset()) == Some(header.partition_leader_epoch)
+        let belongs = |header: &BatchHeader, hole_end: i64| {
+            // A list that was rebuilt from the batches begins an epoch only after the hole that hides its first batch.
+            let listed = [header.last_offset(), hole_end].map(|offset| self.log.listed_epoch(offset));
+            listed.contains(&Some(header.partition_leader_epoch))
                 || (are_in_sync && header.next_offset() <= self.log.high_watermark())
         };
         match (offer, self.patches.iter_mut().find(|patch| !patch.wanted.is_empty())) {
-            (Offer::Batches(records), Some(patch)) => patch.take(records, self.is_compacted, belongs),
+            (Offer::Batches(records), Some(patch)) => {
+                let hole_end = patch.hole.offsets.end;
+                patch.take(records, self.is_compacted, |header| belongs(header, hole_end))
+            }
             (Offer::Batches(_), None) => i64::MIN,
             (Offer::LacksBelow(offset), _) => *offset,
             (Offer::DamagedBelow(offset), patch) => {
@@ -197,6 +198,9 @@ impl Repair {
         });
         let aborted =
             original.as_ref().map_or(Some(Vec::new()), |original| original.aborted_before_damage().ok().flatten());
+        for patch in &self.patches {
+            self.log.adopt_epochs(&patch.offered_epochs(), patch.hole.offsets.end, self.truncation_count)?;
+        }
         self.complete_patches(aborted.as_deref().unwrap_or_default());
         self.erase_in_patches().map_err(|fault| StorageError::Failing(fault.to_string().into()))?;
         let first = self.batches().next().map(|(header, _)| header.base_offset);
@@ -232,6 +236,7 @@ impl Repair {
                 patch.batches = original.to_vec();
             }
             patch.fill_lost(&self.log.epochs.read(), aborted, &producers);
+            patch.correct_epochs(&self.log.epochs.read());
         }
     }
 
@@ -319,7 +324,7 @@ impl Repair {
         let holes =
             rest.map(|patch| Hole { offsets: patch.wanted.clone(), positions: positions.clone(), ..Hole::default() });
         let sealed = Segment::sealed(log.partition_dir.clone(), new.base_offset(), new.size(), log.end_of(new));
-        sealed.set_findings(Findings { holes: holes.collect(), has_gaps: false, is_complete: true });
+        sealed.set_findings(Findings { holes: holes.collect(), is_complete: true, ..Findings::default() });
         log.swap_in(&mut state, place.end - original.iter().count()..place.end, new, sealed)?;
         if let Some(segment) = &self.segment {
             original.is_none().then(|| segment.end_at(new.base_offset()));

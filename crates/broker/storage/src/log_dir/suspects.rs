@@ -55,7 +55,7 @@ impl LogDir {
     pub fn next_suspect(&self) -> Option<Scan> {
         std::iter::from_fn(|| self.context.suspects.0.lock().pop_first()).find_map(|(partition, offset)| {
             let log = self.log(&partition)?;
-            Some(Scan::new(&log, log.segment_holding(offset)?))
+            Some(Scan::of_suspect(&log, log.segment_holding(offset)?))
         })
     }
 }

@@ -89,3 +89,54 @@ impl BatchChecker {
         Ok(rest)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use protocol::compression::Compression;
+    use protocol::records::BatchBuilder;
+
+    use super::*;
+
+    fn batches(places: &[(i64, i32)]) -> Vec<u8> {
+        let build = |&(offset, epoch): &(i64, i32)| {
+            BatchBuilder::new(offset, Compression::None).leader_epoch(epoch).append(1, None, None, &[]).build()
+        };
+        places.iter().flat_map(build).collect()
+    }
+
+    /// Epoch 2 begins at offset 4, and epoch 3 at offset 6.
+    fn passes(bytes: &[u8], offsets: Range<i64>, piece_bytes: usize) -> bool {
+        let mut epochs = LeaderEpochs::default();
+        epochs.assign(2, 4);
+        epochs.assign(3, 6);
+        let mut checker = BatchChecker::new(bytes.len(), offsets, epochs);
+        bytes.chunks(piece_bytes).all(|piece| checker.feed(piece).is_ok())
+    }
+
+    #[test]
+    fn gaps_old_formats_and_unknown_epochs_pass_in_pieces_of_any_size() {
+        // Format 0, without key and value. It is shorter than the header of a batch.
+        let old = [&[0; 11][..], &[14], &0xa7ec6803_u32.to_be_bytes(), &[0, 0], &[0xff; 8]].concat();
+        let bytes = [old.clone(), batches(&[(2, 1), (4, 2), (5, -1), (9, 3)])].concat();
+        assert!((1..=bytes.len()).all(|size| passes(&bytes, 0..20, size) && passes(&old, 0..1, size)));
+    }
+
+    #[test]
+    fn each_flipped_bit_fails_also_in_a_single_batch() {
+        for places in [&[(4, 2)][..], &[(4, 2), (5, 2), (6, 3)]] {
+            let (whole, offsets) = (batches(places), 4..4 + places.len() as i64);
+            assert!(passes(&whole, offsets.clone(), 7));
+            for bit in 0..8 * whole.len() {
+                let mut bytes = whole.clone();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                assert!([7, 1_000].iter().all(|size| !passes(&bytes, offsets.clone(), *size)), "bit {bit}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_range_that_ends_within_a_batch_fails() {
+        let bytes = batches(&[(4, 2)]);
+        assert!((1..bytes.len()).all(|len| !passes(&bytes[..len], 4..5, 7)));
+    }
+}

@@ -4,12 +4,14 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 
 use super::neighbors::check_within;
 use super::scan::Verified;
 use super::{Segment, SegmentError};
 use crate::files::is_failure;
+use crate::files::leader_epochs::LeaderEpochs;
 
 /// A scan returns to its caller after about this many bytes.
 const STEP_BYTES: u64 = 4 << 20;
@@ -26,6 +28,8 @@ pub(crate) struct Hole {
     pub(crate) crc: Option<u32>,
     /// The bytes that the end of the file has lost, as far as the other files of the segment prove it.
     pub(crate) missing_bytes: u64,
+    /// The only batch of the hole, if just its leader epoch is in doubt.
+    pub(crate) intact: Option<(BatchHeader, Bytes)>,
 }
 
 /// The result of a check of a segment.
@@ -35,16 +39,26 @@ pub(crate) struct Findings {
     pub(crate) holes: Vec<Hole>,
     /// Whether valid batches skip offsets, which only compaction causes.
     pub(crate) has_gaps: bool,
+    /// Whether adjacent batches share an epoch that the log does not list for them. That is no damage: a later leader had a lower epoch.
+    pub(crate) has_unlisted_epochs: bool,
     /// Whether the check has read all batches. Otherwise it has only compared the last batch with the next segment.
     pub(crate) is_complete: bool,
 }
 
-/// A check of the checksums and offsets of all batches, which can pause.
+impl Findings {
+    /// Returns whether a hole is more than a missing end.
+    pub(crate) fn has_damaged_bytes(&self) -> bool {
+        self.holes.iter().any(|hole| !hole.positions.is_empty())
+    }
+}
+
+/// A check of the checksums, offsets and leader epochs of all batches, which can pause.
 pub(crate) struct HoleScan {
     positions: Range<u64>,
     /// The offsets after the last valid batch.
     offsets: Range<i64>,
     log_start: i64,
+    epochs: LeaderEpochs,
     /// Whether the position results from a search after the last hole. A record's value can imitate batches, so they count only if they lead
     /// to an index entry or to the end.
     is_guessed: bool,
@@ -55,7 +69,19 @@ impl HoleScan {
     /// Expects these offsets in the first `size` bytes.
     pub(crate) fn new(size: u64, offsets: Range<i64>, log_start: i64) -> HoleScan {
         let findings = Findings { is_complete: true, ..Findings::default() };
-        HoleScan { positions: 0..size, offsets, log_start, is_guessed: false, findings }
+        HoleScan {
+            positions: 0..size,
+            offsets,
+            log_start,
+            epochs: LeaderEpochs::default(),
+            is_guessed: false,
+            findings,
+        }
+    }
+
+    /// Also expects these leader epochs.
+    pub(crate) fn with_epochs(self, epochs: LeaderEpochs) -> HoleScan {
+        HoleScan { epochs, ..self }
     }
 
     /// Continues, and returns the number of checked bytes, or 0 at the end. Bytes that are unreadable twice are a hole.
@@ -96,10 +122,16 @@ impl HoleScan {
         while self.positions.start < end.min(start + STEP_BYTES) {
             let position = self.positions.start;
             self.is_guessed = self.is_guessed && !segment.is_indexed(position)?;
-            match batches.next_bounded()?.and_then(Result::ok).map(|(header, _)| header) {
-                Some(header) if self.fits(&header, &mut batches)? => self.add_batch(header, batches.position()),
-                Some(header) => self.add_hole(batches.position(), Some(header.crc)),
-                None => self.skip_damage(&mut batches)?,
+            let Some(Ok((header, bytes))) = batches.next_bounded()? else {
+                self.skip_damage(&mut batches)?;
+                continue;
+            };
+            let checks_epoch = !self.is_guessed && !self.findings.has_unlisted_epochs;
+            let doubted = (checks_epoch && self.epochs.contradict(&header)).then(|| Bytes::copy_from_slice(bytes));
+            match (self.fits(&header, &mut batches)?, doubted) {
+                (true, None) => self.add_batch(header, batches.position()),
+                (true, Some(batch)) => self.add_doubted(header, batch),
+                (false, _) => self.add_hole(batches.position(), Some(header.crc)),
             }
         }
         Ok(())
@@ -126,6 +158,22 @@ impl HoleScan {
         (self.positions.start, self.offsets.start) = (end_position, header.next_offset());
     }
 
+    /// Gives a batch with an unexpected leader epoch a hole of its own, unless the previous batch has that epoch too.
+    fn add_doubted(&mut self, header: BatchHeader, batch: Bytes) {
+        let start = if self.open_hole().is_some() { header.base_offset } else { self.offsets.start };
+        let positions = self.positions.start..self.positions.start + batch.len() as u64;
+        self.add_batch(header, positions.end);
+        let shares_epoch = |hole: &mut Hole| {
+            let epoch = hole.intact.as_ref().map(|(previous, _)| previous.partition_leader_epoch);
+            hole.positions.end == positions.start && epoch == Some(header.partition_leader_epoch)
+        };
+        self.findings.has_unlisted_epochs = self.findings.holes.pop_if(shares_epoch).is_some();
+        if !self.findings.has_unlisted_epochs {
+            let (offsets, intact) = (start..header.next_offset(), Some((header, batch)));
+            self.findings.holes.push(Hole { offsets, positions, crc: Some(header.crc), missing_bytes: 0, intact });
+        }
+    }
+
     fn skip_damage(&mut self, batches: &mut Verified<'_>) -> Result<(), SegmentError> {
         let header = BatchHeader::parse(batches.bytes(HEADER_BYTES)?).ok();
         let lacks_length = header.map_or(Ok(true), |header| batches.precedes_false_header(&header))?;
@@ -141,7 +189,7 @@ impl HoleScan {
     /// Adds the bytes up to a position to a hole, which has all remaining offsets until a valid batch follows.
     fn add_hole(&mut self, end_position: u64, crc: Option<u32>) {
         let continues = self.is_guessed || self.open_hole().is_some();
-        let new = Hole { offsets: self.offsets.clone(), positions: self.positions.clone(), crc, missing_bytes: 0 };
+        let new = Hole { offsets: self.offsets.clone(), positions: self.positions.clone(), crc, ..Hole::default() };
         let mut hole = self.findings.holes.pop_if(|_| continues).unwrap_or(new);
         (hole.offsets.end, hole.positions.end) = (self.offsets.end, end_position);
         (self.offsets.start, self.positions.start) = (hole.offsets.start, end_position);

@@ -14,7 +14,7 @@ use super::scan::{Headers, Verified};
 use super::{Located, PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
 use crate::files::time_index::{self, TimeEntry};
-use crate::files::{evict_unwritten_pages, load_whole, names};
+use crate::files::{evict_pages_from, load_whole, names};
 
 /// If this many zeros follow the last batch, recovery takes the rest of the file for reserved space, and does not search it.
 const RESERVED_BYTES_MIN: usize = 64 * 1024;
@@ -97,9 +97,9 @@ impl Segment {
             // Trust nothing. If the disk has failed, this returns the error.
             segment.trust_below(base_offset, len, index_interval_bytes)?;
         }
-        // The trusted batches are flushed, so idle logs keep their pages.
+        // The trusted batches are flushed, so they keep their pages.
         if segment.size() < len {
-            evict_unwritten_pages(&*segment.log_file()?);
+            evict_pages_from(&*segment.log_file()?, segment.size());
         }
         segment.state.write().unchecked = Unchecked::below(segment.size());
         let on_disk = OnDisk { previous_epoch: trusted.ok().flatten().or(on_disk.previous_epoch), ..on_disk };

@@ -179,7 +179,7 @@ fn a_flipped_leader_epoch_does_not_save_a_record() {
         let disk = SimDisk::new();
         let (dir, log, offset) = with_flipped_bit(&disk, false, bit);
         hide(&dir, &[entry_or_key(offset, by_key)]);
-        assert_eq!(unreadable(&log).first(), Some(&offset), "bit {bit}");
+        assert!(try_read_all(&log, offset).is_err(), "bit {bit}");
         log.advance_log_start(if is_deleted { 12 } else { 0 }).unwrap();
         erase(&dir, &[entry_or_key(offset, by_key)]).unwrap();
         assert_eq!(unstored(&disk), if by_key { vec![offset, offset + 50] } else { vec![offset] }, "bit {bit}");

@@ -50,11 +50,8 @@ fn a_flipped_bit_never_reaches_the_tier() {
         {
             let flip = || disk.flip_bit(&path, 8 * (number * original.len() as u64 / 4 + byte) + bit).unwrap();
             flip();
-            let is_epoch = (12..16).contains(&byte);
-            match export(&log, 2..10) {
-                Ok((bytes, _)) => assert!(is_epoch && bytes == original, "batch {number}, byte {byte}, bit {bit}"),
-                Err(error) => assert!(!is_epoch && matches!(error, ExportError::Storage(_)), "{error}"),
-            }
+            let error = export(&log, 2..10).err();
+            assert!(matches!(error, Some(ExportError::Storage(_))), "batch {number}, byte {byte}, bit {bit}");
             flip();
         }
     }

@@ -13,7 +13,7 @@ use storage::{AcceptedLoss, Log, LogConfig, LogDir, Offer, ReadLimit, ReadReques
 
 use crate::support::*;
 
-const EPOCH: i32 = 1;
+const EPOCH: i32 = 9;
 
 struct Replica {
     disk: SimDisk,
@@ -61,13 +61,17 @@ impl Replica {
 
     /// Flips two bits in each of these bytes of a stored batch.
     fn damage(&self, batch: &[u8], bytes: Range<usize>) {
+        self.flip(batch, bytes.flat_map(|byte| [byte * 8 + 1, byte * 8 + 4]));
+    }
+
+    fn flip(&self, batch: &[u8], bits: impl IntoIterator<Item = usize>) {
         let find = |path: PathBuf| {
             let content = storage::files::load_whole(&self.disk, &path).ok()??;
             Some((content.windows(batch.len()).position(|window| window == batch)?, path))
         };
         let (position, path) = self.segments().into_iter().find_map(find).expect("a segment has the batch");
-        for bit in bytes.flat_map(|byte| [1, 4].map(|bit| (position + byte) as u64 * 8 + bit)) {
-            self.disk.flip_bit(&path, bit).expect("it exists");
+        for bit in bits {
+            self.disk.flip_bit(&path, (position * 8 + bit) as u64).expect("it exists");
         }
     }
 
@@ -107,6 +111,16 @@ impl Replica {
 
     fn stored(&self) -> Vec<Bytes> {
         read_all(&self.log, self.log.log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
+    }
+
+    /// Reads as the broker does for a client.
+    fn verified(&self) -> Option<Vec<u8>> {
+        let data = self.log.read(ReadRequest { max_bytes: 1 << 20, ..from(0) }).ok()?.data;
+        Some(self.log.load(data).ok()??.to_vec())
+    }
+
+    fn epoch_file(&self) -> PathBuf {
+        self.log.dir().join("leader-epoch-checkpoint")
     }
 
     fn compacted(self) -> Replica {
@@ -149,8 +163,7 @@ fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
         let (random, replicas) = (SeededRandom::new(seed), [(); 3].map(|()| Replica::with(&batches)));
         let first = random.below(20) as usize;
         for (number, batch) in batches.iter().skip(first).step_by(5 + random.below(20) as usize).enumerate() {
-            // No checksum covers the leader epoch.
-            let start = Some(random.below(70) as usize).filter(|byte| !(12..16).contains(byte)).unwrap_or(7);
+            let start = random.below(70) as usize;
             replicas[number % 3].damage(batch, start..start + (1 << random.below(6)));
         }
         assert!(replicas.iter().all(|replica| !replica.scan().is_empty()), "seed {seed}");
@@ -165,13 +178,11 @@ fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
 }
 
 #[sim::test]
-fn repeated_reads_reveal_a_hole_which_reads_then_refuse_also_after_a_restart() {
+fn a_read_reveals_a_hole_which_reads_then_refuse_also_after_a_restart() {
     let (batches, replica) = (batches(), Replica::with(&batches()));
     replica.damage(&batches[7], 80..90);
-    for expected in [&[][..], &[], &[(7, 8)]] {
-        replica.log.read(from(0)).unwrap();
-        assert_eq!(replica.scan_suspects(), expected);
-    }
+    assert!(replica.log.load(replica.log.read(from(0)).unwrap().data).is_err());
+    assert_eq!(replica.scan_suspects(), [(7, 8)]);
     assert_eq!(bytes_of(replica.log.read(from(0)).unwrap().data).unwrap(), batches[..7].concat());
     assert!(replica.log.read(from(7)).is_err());
     assert_eq!(read_all(&replica.log, 8).len(), 152);
@@ -214,7 +225,7 @@ fn a_shortened_segment_of_a_compacted_log_or_a_single_replica_exposes_no_aborted
     let cut =
         |it: &Replica| it.disk.open(&it.segments()[0], OpenMode::Existing)?.set_len(batches[..8].concat().len() as u64);
     let replica = Replica::with(&batches).restart(|it| cut(it).unwrap()).compacted();
-    replica.log.become_leader(2).unwrap();
+    replica.log.become_leader(EPOCH + 1).unwrap();
     assert!(replica.log.read_with_aborted(from(5)).is_err());
     assert_eq!(replica.scan_suspects().len(), 1);
     replica.repair(&[&Replica::with(&batches)]).unwrap();
@@ -250,7 +261,7 @@ fn missing_first_segments_raise_the_log_start_only_as_far_as_no_replica_has_them
     assert_eq!((replica.log.log_start_offset(), replica.log.read(from(0)).is_err()), (0, true));
     (0..2).try_for_each(|_| replica.repair(&[&source])).unwrap();
     assert!(replica.stored() == batches()[10..]);
-    single.log.become_leader(2).unwrap();
+    single.log.become_leader(EPOCH + 1).unwrap();
     assert!(single.log.log_start_offset() > 90 && single.holes().is_empty());
 }
 
@@ -426,4 +437,92 @@ fn a_log_whose_damage_prevents_a_truncation_can_start_again() {
         replica.log.append_fetched(batches[0].clone(), EPOCH).unwrap().wait().unwrap();
         assert_eq!(replica.crash(1).stored(), batches[..1]);
     }
+}
+
+const EPOCHS: [i32; 9] = [0, 0, 1, 1, 2, 4, 4, 5, 8];
+
+/// Returns a batch of one record for each epoch.
+fn in_epochs(epochs: &[i32]) -> Vec<Bytes> {
+    let build = |(offset, epoch): (i64, &i32)| {
+        let builder = BatchBuilder::new(offset, Compression::None).leader_epoch(*epoch);
+        builder.append(NOW_MS + offset, None, Some(b"value"), &[]).build()
+    };
+    (0..).zip(epochs).map(build).collect()
+}
+
+#[sim::test]
+fn a_flipped_epoch_reaches_no_reader_and_is_repaired_also_without_another_replica() {
+    let batches = in_epochs(&EPOCHS);
+    let source = Replica::with(&batches);
+    for (number, bit) in (0..batches.len()).flat_map(|number| [120, 122, 103].map(|bit| (number, bit))) {
+        for sources in [&[&source][..], &[]] {
+            let replica = Replica::with(&batches).restart(|it| it.flip(&batches[number], [bit]));
+            assert_eq!(replica.log.epochs(), source.log.epochs(), "batch {number}, bit {bit}");
+            assert_eq!(replica.verified(), None);
+            assert_eq!(replica.scan_suspects(), [(number as i64, number as i64 + 1)]);
+            replica.repair(sources).unwrap();
+            assert_eq!(replica.verified(), Some(batches.concat()), "batch {number}, bit {bit}");
+        }
+    }
+}
+
+#[sim::test]
+fn a_flipped_digit_of_the_epoch_file_is_corrected_by_the_start_or_else_by_a_replica() {
+    let batches = in_epochs(&EPOCHS);
+    let source = Replica::with(&batches);
+    for (bit, has_checksum) in (2..14).flat_map(|digit| [true, false].map(|it| (16 * digit, it))) {
+        let replica = Replica::with(&batches).restart(|it| {
+            it.disk.flip_bit(&it.epoch_file(), bit).unwrap();
+            if !has_checksum {
+                it.disk.remove_file(&it.epoch_file().with_extension("crc")).unwrap();
+            }
+        });
+        if !has_checksum {
+            replica.scan_suspects();
+            replica.repair(&[&source]).unwrap();
+        }
+        assert_eq!(replica.log.epochs(), source.log.epochs(), "bit {bit}, {has_checksum}");
+        assert_eq!(replica.crash(bit).verified(), Some(batches.concat()), "bit {bit}, {has_checksum}");
+    }
+}
+
+#[sim::test]
+fn a_repair_restores_the_start_of_an_epoch_that_a_hole_hides_after_the_loss_of_the_epoch_file() {
+    let batches = in_epochs(&EPOCHS);
+    let source = Replica::with(&batches);
+    let replica = Replica::with(&batches);
+    // A closed segment keeps its damage during a start.
+    replica.log.append_fetched(at(9, batch(9, 1, 8_000)), EPOCH).unwrap().wait().unwrap();
+    let epochs = replica.log.epochs();
+    let replica = replica.restart(|it| {
+        it.damage(&batches[2], 0..30);
+        it.disk.remove_file(&it.epoch_file()).unwrap();
+    });
+    assert_eq!(replica.scan_suspects(), [(2, 3)]);
+    replica.repair(&[&source]).unwrap();
+    assert_eq!(replica.log.epochs(), epochs);
+    assert_eq!(replica.crash(1).verified(), Some(batches.concat()));
+}
+
+#[sim::test]
+fn a_log_whose_epochs_really_fall_stays_readable() {
+    let batches = in_epochs(&[0, 7, 7, 7, 2, 2, 2]);
+    let replica = Replica::with(&batches);
+    assert_eq!(replica.scan(), []);
+    assert_eq!(replica.verified(), Some(batches.concat()));
+}
+
+#[sim::test]
+fn the_cleaner_returns_to_a_segment_whose_hole_has_vanished() {
+    let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
+    let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));
+    let replica = Replica::with(&batches).compacted();
+    let (host, dirs) = (host(&replica.disk, 1), vec![replica.dir.clone()]);
+    let cleaner = storage::Cleaner::new(host, dirs, storage::CleanerSettings::default);
+    for holes in [&[(0, 1)][..], &[]] {
+        replica.disk.flip_bit(&replica.segments()[0], 800).unwrap();
+        assert_eq!(replica.scan(), holes);
+        cleaner.clean_filthiest().unwrap();
+    }
+    assert!(!replica.stored().contains(&batches[3]));
 }
