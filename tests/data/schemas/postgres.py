@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import random
+import signal
 
 from tests.compatibility.systems.connect import Worker
 from tests.compatibility.systems.program import write_properties
@@ -46,6 +47,24 @@ def change(sql, turn, dice):
         update items set id = -id - {turn}0000 where id > 0 and id % 10 > 0 and id % 101 = {dice.randrange(101)}""")
 
 
+def pause_with_offsets(worker, file):
+    """Without the offsets of its snapshot, Debezium would take another one after a kill, and skip the deletes in between."""
+    def has_committed_snapshot(name):
+        offset = worker.offset_of(name)
+        return offset and (offset.get("snapshot_completed") or not offset.get("snapshot"))
+
+    def pause():
+        # The worker truncates the file before each write. Java's serialization of a map ends with `x`.
+        worker.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, worker.process.pid, os.WSTOPPED)
+        is_whole = file.read_bytes().endswith(b"}x")
+        if not is_whole:
+            worker.process.send_signal(signal.SIGCONT)
+        return is_whole
+    wait_until(lambda: all(map(has_committed_snapshot, CONNECTORS)), SECONDS_MAX, "Connect commits the offsets of the snapshots", pause=0.5)
+    wait_until(pause, SECONDS_MAX, "the file of offsets is whole")
+
+
 def lines(rows):
     return sorted("|".join("" if cell is None else str(cell) for cell in row) for row in rows)
 
@@ -76,6 +95,8 @@ def follow(broker):
                 for number in range(4):
                     change(sql, 4 * turn + number, dice)
                     lake.complete(dice.choice(tables))
+                if victim is worker:
+                    pause_with_offsets(worker, broker.home / "offsets")
                 victim.kill()
                 victim.start()
                 if turn % 3 == 0:
