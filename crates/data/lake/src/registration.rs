@@ -81,7 +81,7 @@ pub async fn check_mounted(cluster: &mut Cluster, store: &Store, topic: &str) ->
     let question = ConfirmErasureRequest { skips_table: true, ..registration(topic, store.location()) };
     match send(cluster, &question).await.map_err(LakeError::Unregistered)? {
         // Another thread can have created the first table meanwhile.
-        ErrorCode::DuplicateResource if !exists() && !store.is_recreated => Err(LakeError::Unmounted(folder)),
+        ErrorCode::DuplicateResource if !exists() && !store.is_recreated() => Err(LakeError::Unmounted(folder)),
         ErrorCode::DuplicateResource if !exists() => {
             warn!("{}", LakeError::Replaced(marker(store)));
             store.put(&marker(store), Default::default()).await?;

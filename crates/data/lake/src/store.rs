@@ -25,8 +25,8 @@ pub struct Store {
     /// The directory, or the bucket's URL. Keys are relative to it.
     base: Arc<str>,
     location: Arc<str>,
-    /// Whether this process has created the directory beside other files. An absent volume leaves an empty mount point instead.
-    pub is_recreated: bool,
+    /// Whether this process has created the directory.
+    was_missing: bool,
 }
 
 impl Store {
@@ -36,17 +36,23 @@ impl Store {
         let Some((scheme, rest)) = location.split_once("://") else { return Store::open_directory(location) };
         let base = format!("{scheme}://{}", rest.split('/').next().unwrap_or(rest));
         let objects = store::connect(&base, RetryConfig::default()).map_err(io::Error::other)?;
-        Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into(), is_recreated: false })
+        Ok(Store { objects, base: base.into(), location: location.trim_end_matches('/').into(), was_missing: false })
     }
 
     fn open_directory(path: &str) -> Result<Store> {
         let was_missing = !std::fs::exists(path)?;
         std::fs::create_dir_all(path)?;
         let path = std::fs::canonicalize(path)?;
-        let is_recreated = was_missing && std::fs::read_dir(path.join("..")).is_ok_and(|entries| entries.count() > 1);
         let location: Arc<str> = path.to_str().ok_or_else(|| io::Error::other("the path is not UTF-8"))?.into();
         let objects = Arc::new(LocalFileSystem::new_with_prefix(&path)?.with_fsync(true));
-        Ok(Store { objects, base: location.clone(), location, is_recreated })
+        Ok(Store { objects, base: location.clone(), location, was_missing })
+    }
+
+    /// Whether this process has created the directory, and its parent has other files now. An absent volume leaves an empty mount point instead.
+    pub fn is_recreated(&self) -> bool {
+        let path = std::path::Path::new(self.location());
+        let entries = path.parent().and_then(|parent| parent.read_dir().ok());
+        self.was_missing && entries.is_some_and(|entries| entries.flatten().any(|entry| entry.path() != path))
     }
 
     pub fn location(&self) -> &str {
@@ -172,6 +178,17 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let store = Store::open(folder.path().join("a %41 #1 여울").to_str().unwrap()).unwrap();
         (folder, store)
+    }
+
+    #[test]
+    fn a_new_directory_does_not_count_as_deleted_when_its_volume_vanishes() {
+        let volume = tempfile::tempdir().unwrap();
+        let [other, lake] = ["lost+found", "lake"].map(|name| volume.path().join(name));
+        std::fs::create_dir(&other).unwrap();
+        let store = Store::open(lake.to_str().unwrap()).unwrap();
+        assert!(store.is_recreated());
+        [other, lake].iter().for_each(|path| std::fs::remove_dir(path).unwrap());
+        assert!(!store.is_recreated());
     }
 
     #[tokio::test]
