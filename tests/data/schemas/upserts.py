@@ -161,6 +161,49 @@ class Upserts:
         for topic in ("appended", "erased_early"):
             self.expect(topic, "_key,n", (row for row in rows if row[0] != "d"))
 
+    def backdated(self):
+        """Records with old timestamps reuse the lost offsets: before later records, in a shorter log, and until compaction removes them."""
+        appended = {"yeoul.table.enable": "true", "yeoul.table.format": "json", "retention.ms": "-1"}
+        topics = {"followed": appended, "shorter": appended, "traceless": {**UPSERT, **COMPACTED}}
+
+        def write(topic, keys, timestamp=1000):
+            producer = producer_for(self.broker)
+            for key in keys:
+                send(producer, topic, "broken" if key.isupper() else {"n": 1}, key=key, timestamp=timestamp)
+
+        for topic, settings in topics.items():
+            self.create(topic, settings)
+            write(topic, "a")
+        self.broker.stop()
+        copy = shutil.copytree(self.broker.data, self.broker.home / "backdated")
+        self.broker.start()
+        for topic in topics:
+            write(topic, "bcdX")
+            self.lake.complete(topic)
+        self.lake.kill()
+        self.broker.stop()
+        shutil.rmtree(self.broker.data)
+        copy.rename(self.broker.data)
+        self.broker.start()
+        write("followed", "eY")
+        write("followed", "fgh", 2000)
+        write("shorter", "eY")
+        write("traceless", "eeee")
+        times = itertools.count(2000, 1000)
+
+        def is_compacted():
+            write("traceless", "e", next(times))
+            return not any(0 < message.offset() < 5 for message in read_committed(self.broker.bootstrap, "traceless"))
+        wait_until(is_compacted, PATIENCE_SECONDS, "compaction removes the reused offsets")
+        self.lake.start()
+        for topic, keys in (("followed", "abcdefgh"), ("shorter", "abcde")):
+            same(self.expect(topic, "_key", zip(keys))["properties"]["yeoul.error-rows"], "2")
+        wait_until(lambda: "cannot tell" in self.lake.metadata("traceless")["properties"].get("yeoul.incomplete-reason", ""),
+                   PATIENCE_SECONDS, "the table doubts its rows")
+        same(sorted(self.duckdb.sql("select _key from lake.topics.traceless").fetchall()), list(zip("abcde")))
+        write("traceless", "bcd")
+        self.expect("traceless", "_key", zip("abcde"))
+
 
 def wait_for_reason(lake, topic, reason):
     def has_reason():
@@ -188,6 +231,7 @@ def run(suite):
             suite.step("an erasure also removes the replaced rows from its files", upserts.erased_key)
             suite.nightly_step("it repairs a tombstone lost to compaction, and reports one lost to retention", upserts.missed_tombstones)
             suite.nightly_step("tables keep lost rows and get all new ones after a start from old files", upserts.old_copy)
+            suite.nightly_step("they also do if the new records have old timestamps", upserts.backdated)
         suite.step("it pauses with too many keys, and names the flag", too_many_keys, broker)
         suite.nightly_step("PostgreSQL with Debezium equals its tables in four engines after kills", postgres.follow, broker)
         suite.nightly_step("it also equals them with each converter and usual transform", converters.follow, broker)

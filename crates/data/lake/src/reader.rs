@@ -3,6 +3,7 @@
 //! The client's consumer hides leader epochs and its position after transaction markers. The lake needs both, so it sends its own fetches.
 
 mod cursor;
+mod history;
 pub mod lookup;
 
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ use protocol::{ErrorCode, Records, Uuid};
 
 use crate::error::{LakeError, Result};
 pub use cursor::{Cursor, Offsets};
+use history::Comparison;
+pub use history::Fingerprints;
 
 /// A broker's thread needs milliseconds to send 2 MiB, which delays its producers. So a near broker gets small fetches.
 const FETCH_BYTES: (u128, u128) = (256 << 10, 2 << 20);
@@ -23,6 +26,8 @@ const FETCH_BYTES: (u128, u128) = (256 << 10, 2 << 20);
 const BYTES_PER_MICROSECOND: u128 = 256;
 /// Each fetch lists all partitions. This size keeps the lists small compared to the records.
 const BYTES_PER_PARTITION: u128 = 4 << 10;
+/// How long a comparison waits for batches that only the tier has.
+const TIER_WAIT_MS: i32 = 500;
 /// The first version of Fetch that names topics by id, and the version before it.
 const FETCH_BY_ID: i16 = 13;
 const FETCH_BY_NAME: i16 = 12;
@@ -129,14 +134,13 @@ impl Reader {
 
     async fn fetch_from(&mut self, leader: i32, partitions: &[Partition], cursor: &mut Cursor) -> Result<()> {
         let connection = self.cluster.node(leader).await?;
-        self.compare_history(&connection, partitions, cursor).await?;
         let sent = Instant::now();
         let response = connection.call_up_to(&self.request(partitions, cursor), self.fetch_version()).await?;
         self.round_trip = self.round_trip.min(sent.elapsed());
         check(response.error_code)?;
         let mut result = Ok(());
         for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-            result = result.and(self.on_partition(data, partitions, cursor).await);
+            result = result.and(self.on_partition(&connection, data, partitions, cursor).await);
         }
         if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
             tokio::time::sleep(Duration::from_millis(throttle_ms)).await;
@@ -144,54 +148,78 @@ impl Reader {
         result
     }
 
-    /// A broker that starts from an old copy of its files repeats leader epochs, so only timestamps and checksums show that offsets are reused.
-    async fn compare_history(&mut self, leader: &Connection, led: &[Partition], cursor: &mut Cursor) -> Result<()> {
-        let mut wanted = Vec::new();
-        for &Partition { partition, .. } in led {
-            if cursor.compared.get(&partition).is_some_and(Connection::is_open) {
-                continue;
-            }
-            match cursor.unread_timestamp(partition) {
-                Some(from) => wanted.push(((self.topic.name.clone(), partition), OffsetSpec::Timestamp(from))),
-                None => self.compare_last_batch(leader, partition, cursor).await?,
-            }
-        }
-        if wanted.is_empty() {
+    /// Checks once for each connection that a log which reaches the position has the records that the lake has read.
+    async fn compare_history(
+        &mut self,
+        leader: &Connection,
+        partition: i32,
+        log_start: i64,
+        cursor: &mut Cursor,
+    ) -> Result<()> {
+        if cursor.compared.get(&partition).is_some_and(Connection::is_open) {
             return Ok(());
         }
-        let answers = self.cluster.list_offsets(wanted, true).await?;
-        // The search names the topic, which can have been created again.
-        self.refresh().await?;
-        let mut result = Ok(());
-        for ((_, partition), found) in answers {
-            match found {
-                Ok(found) => result = result.and(cursor.compare(partition, found.offset)),
-                // An outage of the tier must not stop the reading of local records.
-                Err(ClientError::Refused {
-                    code: ErrorCode::KafkaStorageError | ErrorCode::RequestTimedOut, ..
-                }) => {}
-                Err(_) => continue,
-            }
-            self.compare_last_batch(leader, partition, cursor).await?;
+        let position = cursor.position(partition).offset;
+        cursor.fingerprints.truncate(partition, position);
+        let [oldest, recent, last_end] = cursor.fingerprints.bounds(partition).unwrap_or([position; 3]);
+        let mut found = self.compare(leader, Comparison::new(partition, log_start, recent, position), cursor).await?;
+        if found.confirmed < position {
+            found.end = found.end.min(self.first_unread(partition, cursor).await?);
         }
-        result
-    }
-
-    /// Ends the comparison of a partition. A deleted or unreadable batch shows nothing.
-    async fn compare_last_batch(&self, leader: &Connection, partition: i32, cursor: &mut Cursor) -> Result<()> {
-        if let Some(fetch_offset) = cursor.progress.last_batches.get(&partition).map(|it| it.offset) {
-            let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes: 1, ..Default::default() };
-            let mut request = self.request(&[], cursor);
-            request.topics[0].partitions.push(wanted);
-            let response = leader.call_up_to(&request, self.fetch_version()).await?;
-            for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
-                if let Records::Bytes(batches) = data.records {
-                    cursor.compare_batch(partition, &batches);
-                }
-            }
+        if found.confirmed < last_end {
+            found = self.compare(leader, Comparison::new(partition, log_start, oldest, found.end), cursor).await?;
         }
+        cursor.conclude(&found)?;
         cursor.compared.insert(partition, leader.clone());
         Ok(())
+    }
+
+    /// A later timestamp shows a new record also where the lake has no fingerprint.
+    async fn first_unread(&mut self, partition: i32, cursor: &mut Cursor) -> Result<i64> {
+        let position = cursor.position(partition).offset;
+        let Some(from) = cursor.unread_timestamp(partition) else { return Ok(position) };
+        let found = match self.list_offsets(vec![partition], OffsetSpec::Timestamp(from)).await {
+            Err(LakeError::Client(ClientError::Refused { code, .. })) if is_unreadable(code) => return Ok(position),
+            found => found?.get(&partition).map_or(position, |offset| cursor.first_unread(partition, *offset)),
+        };
+        if found < position {
+            // The search names the topic, which can have been created again.
+            self.refresh().await?;
+        }
+        Ok(found)
+    }
+
+    /// Fetches the batches of a comparison, as far as they are readable.
+    async fn compare(&self, leader: &Connection, mut found: Comparison, cursor: &Cursor) -> Result<Comparison> {
+        while found.next < found.end {
+            let mut request = FetchRequest {
+                isolation_level: 0,
+                min_bytes: 1,
+                max_wait_ms: TIER_WAIT_MS,
+                ..self.request(&[], cursor)
+            };
+            let (partition, fetch_offset, partition_max_bytes) = (found.partition, found.next, FETCH_BYTES.0 as i32);
+            let wanted = FetchPartition { partition, fetch_offset, partition_max_bytes, ..Default::default() };
+            request.topics[0].partitions.push(wanted);
+            let response = leader.call_up_to(&request, self.fetch_version()).await?;
+            check(response.error_code)?;
+            let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+            if let Ok(throttle_ms @ 1..) = u64::try_from(response.throttle_time_ms) {
+                tokio::time::sleep(Duration::from_millis(throttle_ms)).await;
+                if data.is_none() {
+                    continue;
+                }
+            }
+            let Some(data) = data else { break };
+            if !is_unreadable(data.error_code.into()) {
+                check(data.error_code)?;
+            }
+            let Records::Bytes(batches) = data.records else { break };
+            if !found.add(&batches, &cursor.fingerprints) {
+                break;
+            }
+        }
+        Ok(found)
     }
 
     fn request(&self, partitions: &[Partition], cursor: &Cursor) -> FetchRequest {
@@ -213,13 +241,22 @@ impl Reader {
         }
     }
 
-    async fn on_partition(&mut self, data: PartitionData, asked: &[Partition], cursor: &mut Cursor) -> Result<()> {
+    async fn on_partition(
+        &mut self,
+        leader: &Connection,
+        data: PartitionData,
+        asked: &[Partition],
+        cursor: &mut Cursor,
+    ) -> Result<()> {
         let (partition, error) = (data.partition_index, ErrorCode::from(data.error_code));
         let position = cursor.position(partition);
         let epoch_in = |all: &[Partition]| all.iter().find(|it| it.partition == partition).map(|it| it.leader_epoch);
         let has_newer_epoch = error == ErrorCode::UnknownLeaderEpoch && Some(position.epoch) > epoch_in(asked);
         if error != ErrorCode::OffsetOutOfRange && !has_newer_epoch {
             check(data.error_code)?;
+            if data.diverging_epoch.end_offset < 0 {
+                self.compare_history(leader, partition, data.log_start_offset, cursor).await?;
+            }
             return cursor.add(data);
         }
         let start = self.list_offsets(vec![partition], OffsetSpec::Earliest).await?;
@@ -234,7 +271,8 @@ impl Reader {
                 return Err(ClientError::refused(ErrorCode::FencedLeaderEpoch).into());
             }
         }
-        cursor.reset(partition, *start, *end)
+        cursor.reset(partition, *start, *end)?;
+        self.compare_history(leader, partition, *start, cursor).await
     }
 }
 
@@ -242,6 +280,17 @@ impl Reader {
 fn fetch_bytes(round_trip: Duration, partitions: usize) -> i32 {
     let wanted = (round_trip.as_micros() * BYTES_PER_MICROSECOND).max(partitions as u128 * BYTES_PER_PARTITION);
     wanted.clamp(FETCH_BYTES.0, FETCH_BYTES.1) as i32
+}
+
+/// Damage or an outage of the tier must not stop the reading of newer records.
+fn is_unreadable(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::KafkaStorageError
+            | ErrorCode::CorruptMessage
+            | ErrorCode::RequestTimedOut
+            | ErrorCode::UnknownServerError
+    )
 }
 
 fn check(code: i16) -> Result<()> {

@@ -371,7 +371,8 @@ impl Worker {
             return Ok(());
         }
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
-        let cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
+        let mut cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
+        cursor.fingerprints = tables.fingerprints();
         let now = Instant::now();
         let mut session = Session {
             tables,
@@ -420,6 +421,11 @@ impl Worker {
     }
 
     async fn step(&mut self, session: &mut Session, control: &Control) -> Result<()> {
+        // The error table must know a truncation before it gets records with the same offsets.
+        if session.cursor.progress.truncated_offsets != session.tables.progress().truncated_offsets {
+            session.stage(&control.settings).await?;
+            self.commit(session, &control.settings, None).await?;
+        }
         let is_due = Instant::now() >= session.due || self.is_wanted(control);
         let (settings, before) = (&control.settings, session.cursor.progress.clone());
         let read = match session.tables.load_keys().await {
@@ -509,6 +515,7 @@ impl Worker {
             if !self.shared.store.is_bucket() && !self.is_awaited(complete.is_some()) {
                 tables.write_paced().await?;
             }
+            tables.set_fingerprints(&mut cursor.fingerprints);
             tables.commit(&cursor.progress, settings).await?;
             debug!("the commit took {:?}", began.elapsed());
         }

@@ -141,6 +141,7 @@ impl Version {
     }
 
     fn with_status(mut self, status: Option<&Status>, asked: Instant) -> Version {
+        self.metadata.properties.remove(crate::worker::tables::FINGERPRINTS);
         let is_fresh = status.is_some_and(|status| status.covers(asked));
         // A table stores a reason if it has missed records for good.
         let is_complete = is_fresh && !self.metadata.properties.contains_key(INCOMPLETE_REASON);

@@ -1,6 +1,6 @@
 //! The metadata file of a table, with the lake's progress in the summary of each snapshot.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -129,22 +129,19 @@ pub struct Progress {
     pub timestamps_max: BTreeMap<i32, i64>,
     #[serde(default, skip_serializing_if = "Losses::is_empty")]
     pub losses: Losses,
-    /// For each partition, the last batch that the lake has read as its producer wrote it.
-    #[serde(default)]
-    pub last_batches: BTreeMap<i32, Fingerprint>,
-    /// Whether a log has unread records at unknown offsets before its position.
+    /// The partitions whose logs have become shorter without a new leader epoch, until the lake has compared the rest.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shortened: BTreeSet<i32>,
+    /// The offsets at which a comparison has recognized no batch, since the table was last complete.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unconfirmed: OffsetRanges,
+    /// Whether a log can have unread records at unknown offsets before its position.
     #[serde(default)]
     pub has_missed_history: bool,
 }
 
-/// Identifies a batch. Within one history of a log, the epoch and the offset determine the checksum.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fingerprint {
-    pub epoch: i32,
-    pub offset: i64,
-    /// Only half of the checksum, because it can outlive an erasure of the batch.
-    pub crc: u16,
-}
+/// Some offsets of each partition.
+pub type OffsetRanges = BTreeMap<i32, Vec<Range<i64>>>;
 
 impl Progress {
     /// Notes that the log no longer has the records that the lake has read at these offsets.

@@ -12,8 +12,9 @@ use protocol::records::{
 };
 use tracing::warn;
 
+use super::history::{Comparison, Fingerprints};
 use crate::error::{LakeError, Result};
-use crate::iceberg::metadata::{Fingerprint, Position, Progress};
+use crate::iceberg::metadata::{Position, Progress};
 use crate::rows::Row;
 
 /// The maximum size of a decompressed batch.
@@ -28,6 +29,7 @@ pub type Offsets = BTreeMap<i32, i64>;
 pub struct Cursor {
     /// The positions after `rows`.
     pub progress: Progress,
+    pub fingerprints: Fingerprints,
     /// The cursor is full when its rows need this much memory.
     pub bytes_max: usize,
     /// The end of the last accepted loss that this cursor has passed.
@@ -54,7 +56,7 @@ impl Cursor {
             warn!(
                 "the topic was deleted and created again. The table keeps its rows, so `_partition` and `_offset` can repeat"
             );
-            progress.last_batches.clear();
+            progress.shortened.clear();
             for (partition, position) in std::mem::take(&mut progress.partitions) {
                 progress.lose(partition, 0..position.offset);
             }
@@ -62,6 +64,7 @@ impl Cursor {
         progress.topic_id = topic_id;
         Cursor {
             progress,
+            fingerprints: Fingerprints::default(),
             bytes_max,
             loss_ends: Offsets::new(),
             rows: Vec::new(),
@@ -92,30 +95,35 @@ impl Cursor {
         read.checked_add(1)
     }
 
-    /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1.
-    pub fn compare(&mut self, partition: i32, offset: i64) -> Result<()> {
-        let position = self.position(partition);
-        if !(0..position.offset).contains(&offset) {
+    /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1. Returns the first offset that is certainly unread.
+    pub fn first_unread(&mut self, partition: i32, offset: i64) -> i64 {
+        let position = self.position(partition).offset;
+        if !(0..position).contains(&offset) {
             self.progress.timestamps_max.entry(partition).or_insert(self.created_ms);
         } else if self.progress.timestamps_max.contains_key(&partition) {
-            // Compaction can have removed the first records of the new history.
-            self.progress.lose(partition, 0..position.offset);
-            return self.rewind(partition, Position { offset, ..position });
+            return offset;
         }
-        Ok(())
+        position
     }
 
-    /// Takes the log's batches from the offset of the last read batch on. A difference does not show where the histories diverge.
-    pub fn compare_batch(&mut self, partition: i32, batches: &[u8]) {
-        let first = Batches::new(batches).next().and_then(|batch| verify(batch.ok()?.1).ok());
-        let Some(found) = first.as_ref().and_then(fingerprint) else { return };
-        let differs = |read: &Fingerprint| found.epoch == read.epoch && found.offset <= read.offset && found != *read;
-        if self.progress.last_batches.get(&partition).is_some_and(differs) {
-            let end = self.position(partition).offset;
-            self.progress.lose(partition, 0..end);
-            self.progress.last_batches.remove(&partition);
-            self.progress.has_missed_history = true;
+    /// Applies a finished comparison. Fails with `Truncated` if that moves the position back.
+    pub fn conclude(&mut self, comparison: &Comparison) -> Result<()> {
+        let Comparison { partition, confirmed, end, .. } = *comparison;
+        let position = self.position(partition).offset;
+        let unconfirmed = confirmed..position;
+        let is_shortened = self.progress.shortened.remove(&partition);
+        if end < position || (is_shortened && !unconfirmed.is_empty()) {
+            self.progress.has_missed_history |= !comparison.is_conclusive();
+            // Compaction can have removed the first records of the new history.
+            self.progress.lose(partition, unconfirmed);
+            return self.rewind(partition, Position { epoch: -1, offset: end });
         }
+        if self.fingerprints.bounds(partition).is_some_and(|[.., last_end]| confirmed < last_end) {
+            let ranges = self.progress.unconfirmed.entry(partition).or_default();
+            ranges.push(unconfirmed);
+            ranges.dedup();
+        }
+        Ok(())
     }
 
     fn raise_timestamp(&mut self, partition: i32, timestamp: i64) {
@@ -158,6 +166,7 @@ impl Cursor {
 
     pub fn take_rows(&mut self) -> Vec<Row> {
         (self.bytes, self.resolved) = (0, 0);
+        self.fingerprints.trim();
         std::mem::take(&mut self.rows)
     }
 
@@ -193,6 +202,7 @@ impl Cursor {
             verify(batch)?;
             let (epoch, from) = (header.partition_leader_epoch, self.position(partition).offset);
             let mut next = header.next_offset();
+            let first_row = self.rows.len();
             if aborted.hides(&header, batch)? {
                 // A single row keeps its whole response in memory.
                 self.bytes += batch.len();
@@ -203,7 +213,7 @@ impl Cursor {
                 let is_whole = i64::from(header.records_count)
                     >= header.next_offset().saturating_sub(header.base_offset.min(from));
                 self.raise_timestamp(partition, header.max_timestamp);
-                self.progress.last_batches.extend(fingerprint(&header).map(|it| (partition, it)));
+                self.fingerprints.add(partition, &header, &self.rows[first_row..]);
                 if header.records_count == 0 && !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE {
                     self.loss_ends.insert(partition, next);
                 }
@@ -257,6 +267,7 @@ impl Cursor {
     pub fn reset(&mut self, partition: i32, start: i64, end: i64) -> Result<()> {
         let offset = self.position(partition).offset;
         if offset > end {
+            self.progress.shortened.insert(partition);
             return self.rewind(partition, Position { epoch: -1, offset: end });
         }
         if offset < start && self.progress.partitions.contains_key(&partition) {
@@ -265,6 +276,9 @@ impl Cursor {
                 start - 1
             );
             self.progress.skipped_offsets += start - offset;
+        }
+        if offset < start {
+            self.fingerprints.truncate(partition, 0);
         }
         self.ends.insert(partition, end);
         self.set_position(partition, Position { epoch: -1, offset: offset.max(start) });
@@ -282,18 +296,10 @@ impl Cursor {
             to.offset
         );
         self.progress.truncated_offsets += lost;
-        self.progress.last_batches.remove(&partition);
+        self.compared.remove(&partition);
         self.progress.lose(partition, to.offset..to.offset + lost);
         Err(LakeError::Truncated(partition))
     }
-}
-
-/// Returns `None` for a batch that compaction, an erasure or a repair can have written.
-fn fingerprint(header: &BatchHeader) -> Option<Fingerprint> {
-    let is_whole = header.records_count > header.last_offset_delta && header.delete_horizon_ms().is_none();
-    let (epoch, offset) = (header.partition_leader_epoch, header.base_offset);
-    // The messages of old formats have no epoch, also after their conversion.
-    (is_whole && !header.is_control() && epoch >= 0).then_some(Fingerprint { epoch, offset, crc: header.crc as u16 })
 }
 
 /// Stops after the first header beyond the limit.
@@ -346,30 +352,11 @@ mod tests {
         let mut cursor = Cursor::new(Progress::default(), "a".into(), 10_000);
         cursor.add(PartitionData { records: Records::Bytes(builder.build()), ..PartitionData::default() }).unwrap();
         assert_eq!(cursor.unread_timestamp(0), Some(10));
-        assert!(cursor.compare(0, -1).is_ok() && cursor.compare(0, 3).is_ok());
-        assert!(matches!(cursor.compare(0, 1), Err(LakeError::Truncated(0))));
+        assert_eq!([-1, 3, 1].map(|offset| cursor.first_unread(0, offset)), [3, 3, 1]);
+        assert!(matches!(cursor.conclude(&Comparison::new(0, 0, 0, 1)), Err(LakeError::Truncated(0))));
         let is_lost = |(offset, timestamp)| cursor.progress.losses.can_include(0, offset, timestamp);
         assert_eq!([(0, 5), (1, 9), (2, 7), (2, 10), (3, 7)].map(is_lost), [true, true, true, false, false]);
         assert_eq!(cursor.position(0).offset, 1);
-    }
-
-    #[test]
-    fn only_another_batch_at_the_same_offset_and_epoch_shows_a_missed_history() {
-        let batch = |offset, epoch, value: u8| {
-            BatchBuilder::new(offset, Compression::None)
-                .leader_epoch(epoch)
-                .append(5, None, Some(&[value]), &[])
-                .build()
-        };
-        let (mut cursor, read) = (at(100), batch(100, 3, 0));
-        cursor.add(PartitionData { records: Records::Bytes(read.clone()), ..PartitionData::default() }).unwrap();
-        let emptied = empty_batch(&BatchHeader::parse(&read).unwrap());
-        for found in [read, emptied, Bytes::new(), batch(101, 3, 1), batch(100, 4, 1)] {
-            cursor.compare_batch(0, &found);
-            assert!(!cursor.progress.has_missed_history);
-        }
-        cursor.compare_batch(0, &batch(100, 3, 1));
-        assert!(cursor.progress.has_missed_history && cursor.progress.losses.can_include(0, 7, 5));
     }
 
     #[test]
@@ -387,7 +374,7 @@ mod tests {
     fn a_table_of_an_earlier_version_notices_another_history_once_the_log_has_confirmed_a_guess() {
         let mut cursor = at(100);
         assert_eq!((cursor.unread_timestamp(0), cursor.unread_timestamp(1)), (Some(cursor.created_ms + 1), None));
-        assert_eq!([50, -1, 50].map(|offset| cursor.compare(0, offset).is_ok()), [true, true, false]);
+        assert_eq!([50, -1, 50].map(|offset| cursor.first_unread(0, offset)), [100, 100, 50]);
     }
 
     #[test]

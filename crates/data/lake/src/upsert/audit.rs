@@ -6,17 +6,17 @@
 //! This does not hold for a record that the broker has lost. Its row is the last copy, and stays until its key changes.
 
 use super::keys::{Keys, Origin};
-use crate::iceberg::metadata::Progress;
+use crate::iceberg::metadata::{OffsetRanges, Progress};
 use crate::reader::Offsets;
 
 /// A comparison of a table's rows with the offsets that the topic still has.
 pub struct Audit {
-    /// The partition and the offset of each row in ascending order, and whether the topic lacks that record so far.
-    rows: Vec<(i32, i64, bool)>,
-    /// The audit covers this many gaps of the table's progress.
-    pub gaps: u64,
-    /// The audit is void if the log loses further offsets.
-    pub truncated_offsets: i64,
+    /// The partition and the offset of each row in ascending order, whether the topic lacks that record so far, and its timestamp.
+    rows: Vec<(i32, i64, bool, i64)>,
+    /// The table's progress at the start. The audit covers its gaps.
+    pub progress: Progress,
+    /// The offsets at which the log can have another history than the table.
+    unconfirmed: OffsetRanges,
     /// Whether the record of a row is outside of the log's offsets.
     pub has_unchecked_rows: bool,
     /// The end of each partition's last accepted loss.
@@ -25,13 +25,13 @@ pub struct Audit {
 
 impl Audit {
     pub fn new(keys: &Keys, progress: &Progress) -> Audit {
-        let mut rows = Vec::from_iter(keys.origins().map(|it| (it.partition, it.offset, true)));
+        let mut rows = Vec::from_iter(keys.origins().map(|it| (it.partition, it.offset, true, it.timestamp)));
         rows.sort_unstable();
-        rows.dedup();
+        rows.dedup_by_key(|it| (it.0, it.1));
         Audit {
             rows,
-            gaps: progress.gaps,
-            truncated_offsets: progress.truncated_offsets,
+            progress: progress.clone(),
+            unconfirmed: progress.unconfirmed.clone(),
             has_unchecked_rows: false,
             loss_ends: Offsets::new(),
         }
@@ -41,24 +41,34 @@ impl Audit {
         self.rows.binary_search_by_key(&(partition, offset), |it| (it.0, it.1)).ok()
     }
 
-    pub fn add_record(&mut self, partition: i32, offset: i64) {
-        if let Some(index) = self.find(partition, offset) {
-            self.rows[index].2 = false;
+    /// Whether the log can have lost further records since the start.
+    pub fn is_void(&self, now: &Progress) -> bool {
+        self.progress.truncated_offsets != now.truncated_offsets || self.progress.unconfirmed != now.unconfirmed
+    }
+
+    /// The record of a row confirms the history before it.
+    pub fn add_record(&mut self, partition: i32, offset: i64, timestamp: i64) {
+        let Some(index) = self.find(partition, offset) else { return };
+        self.rows[index].2 = false;
+        for range in self.unconfirmed.get_mut(&partition).into_iter().flatten() {
+            if range.contains(&offset) && self.rows[index].3 == timestamp {
+                range.start = offset + 1;
+            }
         }
     }
 
     /// Ends the reading of these ranges.
     pub fn finish(&mut self, starts: &Offsets, ends: &Offsets) {
-        self.rows.retain(|(.., is_missing)| *is_missing);
+        self.rows.retain(|(.., is_missing, _)| *is_missing);
         let missing = self.rows.len();
         self.rows
-            .retain(|(at, offset, _)| starts.get(at).zip(ends.get(at)).is_some_and(|(a, b)| (a..b).contains(&offset)));
+            .retain(|(at, offset, ..)| starts.get(at).zip(ends.get(at)).is_some_and(|(a, b)| (a..b).contains(&offset)));
         self.has_unchecked_rows = self.rows.len() < missing;
     }
 
-    /// Whether an accepted loss can include the record of a row, or the record that has replaced it.
+    /// Whether an accepted or unnoticed loss can include the record of a row, or the record that has replaced it.
     pub fn can_be_lost(&self, row: Origin) -> bool {
-        self.loss_ends.get(&row.partition).is_some_and(|end| row.offset < *end)
+        row.is_in(&self.unconfirmed) || self.loss_ends.get(&row.partition).is_some_and(|end| row.offset < *end)
     }
 
     /// Whether the topic lacks the record of a row. Call it after [`Audit::finish`].

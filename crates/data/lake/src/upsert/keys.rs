@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::deletes::{Deletes, Moves, State};
 use super::{Effect, Slot};
+use crate::iceberg::metadata::OffsetRanges;
 use crate::rows::erasure::RowId;
 use crate::table::losses::Losses;
 
@@ -25,6 +26,10 @@ pub struct Origin {
 impl Origin {
     pub fn can_be_in(self, losses: &Losses) -> bool {
         losses.can_include(self.partition, self.offset, self.timestamp)
+    }
+
+    pub fn is_in(self, ranges: &OffsetRanges) -> bool {
+        ranges.get(&self.partition).into_iter().flatten().any(|range| range.contains(&self.offset))
     }
 
     /// Whether this record is newer than a record that the lake has read before it.

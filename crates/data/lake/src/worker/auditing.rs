@@ -24,7 +24,11 @@ impl Worker {
         }
         let audit =
             complete.and_then(|_| session.tables.settle(session.audit.take(), &session.cursor.progress, settings));
-        self.commit(session, settings, complete.filter(|_| audit.is_none())).await?;
+        let complete = complete.filter(|_| audit.is_none());
+        if complete.is_some() {
+            session.cursor.progress.unconfirmed.clear();
+        }
+        self.commit(session, settings, complete).await?;
         if let Some(audit) = audit {
             session.audit = self.audit(audit, session, settings).await?;
         }
@@ -42,7 +46,10 @@ impl Worker {
             }
             let before = cursor.progress.clone();
             self.reader.fetch(&mut cursor).await?;
-            cursor.take_rows().iter().for_each(|row| audit.add_record(row.partition, row.record.offset));
+            cursor
+                .take_rows()
+                .iter()
+                .for_each(|row| audit.add_record(row.partition, row.record.offset, row.record.timestamp));
             self.erase(session, settings).await?;
             session.tables.keep_ownership().await?;
             if cursor.progress == before {

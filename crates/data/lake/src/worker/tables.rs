@@ -17,7 +17,7 @@ use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::metadata::{Metadata, Position, Progress};
 use crate::iceberg::schema::Schema;
-use crate::reader::Topic;
+use crate::reader::{Fingerprints, Topic};
 use crate::rows::admission::Admission;
 use crate::rows::evolution::{Columns, STATE};
 use crate::rows::file::FileWriter;
@@ -28,6 +28,9 @@ use crate::table::marks::{self, Marks};
 use crate::table::{Table, expiry};
 use crate::writer::{Version, Writer, newest_version, read_data_file, stored_versions};
 use upserting::Upserts;
+
+/// The property with [`Fingerprints`] as JSON.
+pub const FINGERPRINTS: &str = "yeoul.fingerprints";
 
 /// The two tables of a topic.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -224,6 +227,8 @@ pub struct Tables {
     records: Maintained,
     /// The first unreadable record creates this table.
     errors: Option<Maintained>,
+    /// Whether the cursor can have the checksum of an erased record.
+    has_erased: bool,
 }
 
 impl Tables {
@@ -241,7 +246,7 @@ impl Tables {
             true => None,
             false => Some(Maintained::open(store, Kind::Errors, topic).await?),
         };
-        Ok(Tables { shared, topic: topic.to_owned(), records, errors })
+        Ok(Tables { shared, topic: topic.to_owned(), records, errors, has_erased: false })
     }
 
     /// Builds the profile of a table that has none. After a crash or a stop, the scan starts again. Returns false if it has stopped.
@@ -317,6 +322,19 @@ impl Tables {
         self.records.writer.table.metadata.properties.insert(key.to_owned(), value);
     }
 
+    pub fn fingerprints(&self) -> Fingerprints {
+        let stored = self.records.writer.table.metadata.properties.get(FINGERPRINTS);
+        stored.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    }
+
+    /// Stores the fingerprints with the next commit. After an erasure, it first removes their checksums.
+    pub fn set_fingerprints(&mut self, fingerprints: &mut Fingerprints) {
+        if std::mem::take(&mut self.has_erased) {
+            fingerprints.forget_checksums();
+        }
+        self.set_property(FINGERPRINTS, fingerprints.to_json());
+    }
+
     fn each(&self) -> impl Iterator<Item = &Maintained> {
         std::iter::once(&self.records).chain(&self.errors)
     }
@@ -344,7 +362,9 @@ impl Tables {
     /// Converts rows for the next commit. The error table commits at once, so that a crash before that commit loses no error.
     pub async fn stage(&mut self, mut rows: Vec<Row>, topic_id: &str, settings: &Settings) -> Result<()> {
         self.admit(&settings.declarations).await?;
+        let count = rows.len();
         self.filter(&mut rows, topic_id);
+        self.has_erased |= rows.len() < count;
         // A query of an idle topic must not wait for the conversions of other topics.
         let permit = if rows.is_empty() { None } else { Some(self.shared.conversions.acquire().await) };
         self.records.stage(&mut rows, settings, self.errors.is_some()).await?;
@@ -380,6 +400,7 @@ impl Tables {
         }
         let Some(errors) = &mut self.errors else { return Ok(()) };
         let mut progress = errors.writer.table.progress();
+        follow_truncations(&mut progress, &self.records.writer.table.progress());
         rows.retain(|row| advance(&mut progress, topic_id, row));
         if rows.is_empty() && !errors.needs_upkeep(settings) {
             return Ok(());
@@ -399,10 +420,19 @@ impl Tables {
     }
 }
 
+/// Lets the error table take records with reused offsets.
+fn follow_truncations(errors: &mut Progress, records: &Progress) {
+    if errors.truncated_offsets != records.truncated_offsets {
+        errors.truncated_offsets = records.truncated_offsets;
+        errors.partitions.retain(|partition, _| records.losses.last(*partition).is_none());
+    }
+}
+
 /// Moves the error table's progress past a row. Returns false if the table has the row from before a crash.
 fn advance(progress: &mut Progress, topic_id: &str, row: &Row) -> bool {
     if progress.topic_id != topic_id {
-        *progress = Progress { topic_id: topic_id.to_owned(), ..Progress::default() };
+        let truncated_offsets = progress.truncated_offsets;
+        *progress = Progress { topic_id: topic_id.to_owned(), truncated_offsets, ..Progress::default() };
     }
     let after = Position { epoch: row.epoch, offset: row.record.offset.saturating_add(1) };
     let timestamp_max = progress.timestamps_max.entry(row.partition).or_insert(row.record.timestamp);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tracing::info;
 
-use super::{ERROR_ROWS, Maintained, Merges, Shared, Tables, now_ms};
+use super::{ERROR_ROWS, FINGERPRINTS, Maintained, Merges, Shared, Tables, now_ms};
 use crate::error::{LakeError, Result};
 use crate::iceberg::manifest::DataFile;
 use crate::rows::Row;
@@ -74,6 +74,10 @@ impl Tables {
         for table in self.errors.iter_mut().chain([&mut self.records]) {
             table.marks.retain(|id, mark| listed.contains(id) || mark.time_ms > now_ms() - MARK_KEPT_MS);
         }
+        let mut fingerprints = self.fingerprints();
+        fingerprints.forget_checksums();
+        self.set_property(FINGERPRINTS, fingerprints.to_json());
+        self.has_erased = true;
         // The marks of the topic's table come last, because they stand for both tables.
         if let Some(errors) = &mut self.errors {
             errors.erase(&rows_in(errors), &ids, &self.shared).await?;
@@ -110,7 +114,6 @@ impl Maintained {
         }
         if let Some(upserts) = self.upserts.as_mut().filter(|_| !affected.is_empty()) {
             upserts.replace(&rewritten, &mut self.writer)?;
-            upserts.audit_again_after_erasure();
         }
         let rewritten = rewritten.into_iter().map(|it| it.file).filter(|file| file.rows > 0).collect();
         self.writer.change(|table| table.erase(&affected, rewritten, now_ms()));

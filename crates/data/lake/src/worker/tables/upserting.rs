@@ -39,8 +39,7 @@ const ONLY_COPY: &str = "These rows stay until their keys change. The table can 
      so export it and produce the rows again if consumers need them";
 const VANISHED: &str = "the topic lacks the records of some rows, \
      and the lake cannot tell whether the broker lost them or their keys were deleted";
-const REUSED: &str =
-    "a broker has started from old files and reused offsets, so the table lacks some of the new records";
+const REUSED: &str = "a broker has lost records, and the lake cannot tell from where on it has reused offsets, so the table can lack new records";
 const WHOLE_EVENTS: &str = "the rows seem to be change events of Debezium, so deleted rows can remain. Set \
      yeoul.table.envelope=debezium for the rows of the source table, or yeoul.table.envelope=none to keep the events";
 const FROZEN_MODE: &str = "the table has rows, so it ignores the change of yeoul.table.mode or yeoul.table.envelope";
@@ -60,16 +59,20 @@ struct Saved {
     /// Whether offsets can name the records of an earlier topic.
     is_recreated: bool,
     may_lack_tombstones: bool,
-    /// The records that the last audit has missed before an accepted loss, or although no tombstone can have vanished.
+    /// The records that the last audit has missed where the broker can have lost them, or although no tombstone can have vanished.
     #[serde(default)]
     vanished: Losses,
-    /// Their partitions and offsets, because the bounds include intact records. Empty if there are too many.
-    #[serde(default)]
+    /// Their partitions and offsets, because the bounds include intact records. If they were too many to store, an audit finds them again.
+    #[serde(default, skip_serializing_if = "are_too_many")]
     vanished_offsets: BTreeSet<(i32, i64)>,
     /// The columns that have had Debezium's placeholder.
     incomplete_columns: BTreeSet<String>,
     has_tie: bool,
     has_copied_across_gap: bool,
+}
+
+fn are_too_many(offsets: &BTreeSet<(i32, i64)>) -> bool {
+    offsets.len() > VANISHED_OFFSETS_MAX
 }
 
 impl Saved {
@@ -78,10 +81,7 @@ impl Saved {
         for row in rows {
             self.vanished.add(row.partition, row.offset..row.offset + 1, row.timestamp);
         }
-        self.vanished_offsets.clear();
-        if rows.len() <= VANISHED_OFFSETS_MAX {
-            self.vanished_offsets.extend(rows.iter().map(|row| (row.partition, row.offset)));
-        }
+        self.vanished_offsets = rows.iter().map(|row| (row.partition, row.offset)).collect();
     }
 
     fn can_have_vanished(&self, row: Origin) -> bool {
@@ -188,14 +188,7 @@ impl Upserts {
         saved.set_vanished(&Vec::from_iter(keys.origins().filter(|row| is_missing(*row))));
         let has_unchecked_rows = audit.has_unchecked_rows || keys.origins().any(is_lost);
         saved.may_lack_tombstones |= is_late && has_unchecked_rows;
-        saved.audited_gaps = audit.gaps;
-    }
-
-    /// The broker hides erased records before the lake knows their erasure, so they can seem lost.
-    pub fn audit_again_after_erasure(&mut self) {
-        if !self.saved.vanished.is_empty() {
-            self.saved.audited_gaps = 0;
-        }
+        saved.audited_gaps = audit.progress.gaps;
     }
 
     /// Prepares the delete files of the next snapshot.
@@ -329,16 +322,22 @@ impl Tables {
         let is_late = self.can_have_missed_tombstones(settings);
         let upserts = self.records.upserts.as_mut()?;
         upserts.check_copies(progress);
-        if let Some(done) = done.filter(|done| done.truncated_offsets == progress.truncated_offsets) {
-            upserts.apply_audit(&done, progress, is_late);
+        let done = done.filter(|done| !done.is_void(progress));
+        if let Some(done) = &done {
+            let has_gaps = upserts.saved.audited_gaps != progress.gaps;
+            upserts.apply_audit(done, progress, is_late && has_gaps);
             self.records.has_new_properties = true;
         }
         let Upserts { keys, deletes, saved, .. } = upserts;
-        if saved.audited_gaps != progress.gaps {
+        let has_doubts = done.is_none() && !progress.unconfirmed.is_empty();
+        let has_unconfirmed_rows = has_doubts && keys.origins().any(|row| row.is_in(&progress.unconfirmed));
+        let lacks_offsets = !saved.vanished.is_empty() && saved.vanished_offsets.is_empty();
+        if saved.audited_gaps != progress.gaps || has_unconfirmed_rows || lacks_offsets {
             return Some(Audit::new(keys, progress));
         }
         if !saved.vanished.is_empty() && !keys.origins().any(|row| saved.can_have_vanished(row)) {
             saved.set_vanished(&[]);
+            self.records.has_new_properties = true;
         }
         deletes.release_tombstones();
         keys.sweep(self.shared.keys_max, now_ms());

@@ -150,12 +150,16 @@ impl Lake {
         self.tables.set_property(COMPLETE_AS_OF, "2020-01-01T00:00:00Z".into());
         self.progress.gaps += 1;
         self.commit().await;
+        self.restart_with_audit(offsets).await;
+    }
+
+    async fn restart_with_audit(&mut self, offsets: &[i64]) {
         self.crash().await;
         self.read(0).await;
         let progress = self.tables.progress();
         let mut audit = self.tables.settle(None, &progress, &self.settings).unwrap();
-        offsets.iter().for_each(|offset| audit.add_record(0, *offset));
-        audit.finish(&[(0, 0)].into(), &[(0, 100)].into());
+        offsets.iter().for_each(|offset| audit.add_record(0, *offset, self.log[0][*offset as usize].timestamp));
+        audit.finish(&[(0, 0)].into(), &[(0, i64::MAX)].into());
         assert!(self.tables.settle(Some(audit), &progress, &self.settings).is_none());
         self.commit().await;
     }
@@ -337,7 +341,7 @@ async fn an_audit_deletes_only_the_rows_whose_records_vanished_without_a_success
     lake.crash().await;
     lake.read(0).await;
     let mut audit = lake.tables.settle(None, &lake.tables.progress(), &lake.settings).unwrap();
-    audit.add_record(0, 3);
+    audit.add_record(0, 3, 3);
     audit.finish(&[(0, 1)].into(), &[(0, 4)].into());
     lake.produce(0, "updated", "{}");
     lake.read(0).await;
@@ -412,6 +416,54 @@ async fn a_table_is_incomplete_until_the_key_of_a_vanished_record_changes() {
     lake.produce(0, "last", "{}");
     lake.complete().await;
     assert_eq!((lake.property(INCOMPLETE_REASON), lake.property(WARNINGS)), ("", ""));
+}
+
+#[tokio::test]
+async fn a_table_is_complete_again_after_more_vanished_records_than_it_stores() {
+    for restarts in [false, true] {
+        let mut lake = Lake::new(usize::MAX).await;
+        let last = VANISHED_OFFSETS_MAX + 1;
+        (0..=last).for_each(|key| lake.produce(0, &key.to_string(), "{}"));
+        lake.complete().await;
+        lake.audit(&[1], i64::MAX).await;
+        assert!(lake.property(STATE).len() < 1000);
+        if restarts {
+            lake.restart_with_audit(&[1]).await;
+        }
+        (2..=last).for_each(|key| lake.produce(0, &key.to_string(), "{}"));
+        lake.complete().await;
+        assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
+        lake.produce(0, "0", "{}");
+        lake.complete().await;
+        assert_eq!(lake.property(INCOMPLETE_REASON), "");
+    }
+}
+
+#[tokio::test]
+async fn a_late_audit_deletes_a_row_only_if_a_later_record_confirms_its_history() {
+    let mut lake = Lake::new(9).await;
+    ["deleted", "intact", "lost", "reused"].iter().for_each(|key| lake.produce(0, key, "{}"));
+    lake.complete().await;
+    lake.log[0][3].timestamp = 0;
+    lake.progress.unconfirmed.entry(0).or_default().push(0..4);
+    lake.audit(&[1, 3], 0).await;
+    assert_eq!(lake.column("_offset"), ["intact=1", "lost=2", "reused=3"]);
+    assert_eq!(lake.property(INCOMPLETE_REASON), VANISHED);
+}
+
+#[tokio::test]
+async fn an_erasure_removes_the_checksums_of_batches_from_the_table_and_from_the_cursor() {
+    let mut lake = Lake::new(9).await;
+    let mut read = serde_json::from_str(r#"{"0":[{"o":[0,0],"t":[0,0],"w":true,"c":777}]}"#).unwrap();
+    let has_checksum = |lake: &Lake| lake.tables.fingerprints().to_json().contains("777");
+    lake.produce(0, "a", "{}");
+    lake.tables.set_fingerprints(&mut read);
+    lake.complete().await;
+    assert!(has_checksum(&lake));
+    lake.erase_key(1, "a").await;
+    assert!(!has_checksum(&lake));
+    lake.tables.set_fingerprints(&mut read);
+    assert!(!has_checksum(&lake));
 }
 
 #[tokio::test]
