@@ -63,6 +63,13 @@ def on_served_disk(node):
         yield server
 
 
+def evict_segments(data):
+    """Removes the flushed segments of a log directory from the page cache. Needs no root."""
+    for path in data.glob("*/*.log"):
+        with open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def flip_middle_byte(path):
     """Also flushes the change, for readers that bypass the page cache."""
     with open(path, "r+b") as file:

@@ -8,6 +8,7 @@ from contextlib import closing
 
 from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 
+from tests.harness.bad_disks import evict_segments
 from tests.harness.broker import Broker
 from tests.harness.checks import check, same
 from tests.harness.slow_disk import slow_disk
@@ -310,11 +311,15 @@ def cold():
     settings = {"yeoul.tail.bytes.max": 1 << 20, "yeoul.journal.bytes.max": 64 << 20}
     with slow_disk("reads") as home, Broker(home, properties=settings) as broker, Case(broker, "cold") as case:
         case.create(1)
-        case.create(1, "archive")
-        case.write(1000, "archive", bytes(100_000))
-        case.write(100, value=bytes(100_000))
+        # Readers of the same topic would share one disk read.
+        archives = [f"archive-{number}" for number in range(3)]
+        for archive in archives:
+            case.create(1, archive)
+            case.write(1000, archive, bytes(100_000))
+        case.write(800, value=bytes(100_000))
         broker.restart()
-        others = [case.member(topic="archive", settings={"group.id": f"export-{number}", "client.id": "export"}) for number in range(3)]
+        evict_segments(broker.data)
+        others = [case.member(topic=archive, settings={"group.id": f"export-{archive}", "client.id": "export"}) for archive in archives]
         case.keep_writing(15, lambda _: {"value": bytes(100_000)})
         case.member()
         report = case.diagnosed("slow disk")

@@ -6,6 +6,7 @@ The suite tests Yeoul only. Apache Kafka has none of these interfaces, only the 
 import base64
 import http.server
 import json
+import os
 import re
 import socket
 import struct
@@ -25,6 +26,7 @@ from google.protobuf import json_format
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
+from tests.harness.bad_disks import evict_segments
 from tests.harness.batch import TRANSACTIONAL, batch, record
 from tests.harness.broker import Broker, frame, lists_a_broker, receive, yeoul_binary
 from tests.harness.checks import check, wait_until
@@ -152,6 +154,39 @@ def caches(broker):
     table = yeoul_cache(broker, "--http", f"127.0.0.1:{broker.http_port}")
     check(CLIENT in table and "DISK-WAIT" in table, table)
     consumer.close()
+
+
+def late_groups():
+    """Four late groups need no disk read, also after a restart. After an eviction, they share one."""
+    count, value_bytes = 40, 200_000
+    size = count * value_bytes
+
+    def read_four_times():
+        """Returns the bytes that the process has read from disk, and the totals of `yeoul cache`."""
+        before = disk_read_bytes(broker)
+        for number in range(4):
+            with closing(Consumer({"bootstrap.servers": broker.bootstrap, "group.id": f"late-{number}", "enable.auto.commit": False})) as consumer:
+                consumer.assign([TopicPartition("late", 0, 0)])
+                check(len(consumer.consume(count, ANSWER_SECONDS)) == count, "records are missing")
+        read = disk_read_bytes(broker) - before
+        return read, json.loads(yeoul_cache(broker, "--topic", "late", "--output", "json"))["partitions"][0]["total"]
+
+    # The usual temporary directory can be a tmpfs, which has no disk.
+    with tempfile.TemporaryDirectory(dir=os.environ["YEOUL_CACHE"]) as home, Broker(home) as broker:
+        producer = Producer({"bootstrap.servers": broker.bootstrap})
+        for _ in range(count):
+            producer.produce("late", bytes(value_bytes), partition=0)
+        check(producer.flush(ANSWER_SECONDS) == 0, "the broker does not accept the records")
+        broker.restart()
+        read, total = read_four_times()
+        check(read < size / 2 and total["page_cache_bytes"] > 3.5 * size, f"{read} bytes from disk after a restart: {total}")
+        evict_segments(broker.data)
+        read, total = read_four_times()
+        check(read < 1.5 * size and size / 2 < total["disk_bytes"] < 1.5 * size, f"{read} bytes from disk after an eviction: {total}")
+
+
+def disk_read_bytes(broker):
+    return int(re.search(r"^read_bytes: (\d+)", Path(f"/proc/{broker.pid()}/io").read_text(), re.MULTILINE)[1])
 
 
 def yeoul_cache(broker, *arguments):
@@ -473,6 +508,7 @@ def main():
             suite.step("the log explains the errors of transactional producers", transaction_incidents, broker)
             suite.step("the console consumer reports pending offsets, and waits for them", pending_offsets, broker)
             suite.last_words_of(broker)
+    suite.step("late groups read from the page cache", late_groups)
     return suite.end()
 
 

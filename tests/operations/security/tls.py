@@ -17,6 +17,7 @@ from pathlib import Path
 from confluent_kafka import Consumer, Producer, TopicPartition
 from kafka import KafkaProducer
 
+from tests.harness.bad_disks import evict_segments
 from tests.harness.batch import batch, record
 from tests.harness.broker import Broker, default_kind, frame, yeoul_binary
 from tests.harness.checks import Failure, check, wait_until
@@ -336,16 +337,18 @@ def slow_reader(broker, files):
     fetch = {"replica_id": -1, "max_bytes": 1 << 25, "topics": [{"topic": "large", "partitions": partitions}]}
     expected = admin.ask("Fetch", 11, fetch)
     check(len(expected["responses"][0]["partitions"][0]["records"]) == 7 * len(data), "the records are missing")
-    for flags in (None, [], ["--destage", "buffered"]):
-        if flags is not None:
+    for source in ("tail", "page cache", "disk"):
+        if source == "page cache":
             broker.stop()
-            broker.spawn(*flags)
+            broker.spawn()
             wait_until(broker.answers, SECONDS_MAX, "the broker responds")
+        if source == "disk":
+            evict_segments(broker.data)
         connection = broker.connect("PEM", files.context())
         connection.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
         for _ in range(2):
             connection.send("Fetch", 11, fetch)
-        check(connection.receive() == expected == connection.receive(), f"the records differ after a restart with {flags}")
+        check(connection.receive() == expected == connection.receive(), f"the records from the {source} differ")
 
 
 def handshake_threads(broker):
