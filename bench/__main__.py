@@ -109,13 +109,20 @@ def selected(names, available):
     return [name for name in names or available if name not in refused]
 
 
+def plan_of(name, is_published):
+    """The environment variable ROUNDS replaces the number of rounds, but adds no variant to a published row."""
+    plan = page.PLANS[name] if is_published else page.Plan(dict.fromkeys(VARIANTS, 1))
+    rounds = {variant: int(os.environ.get("ROUNDS", count)) for variant, count in plan.rounds.items() if count}
+    return page.Plan(rounds, plan.section, plan.scale)
+
+
 def run(names, is_published):
     """Measures the rows, and saves the results after each. Returns the names of the rows that failed."""
-    scale, rounds = float(os.environ.get("SCALE", "1")), dict.fromkeys(VARIANTS, int(os.environ.get("ROUNDS", "1")))
+    scale = float(os.environ.get("SCALE", "1"))
     require_space(names, scale)
     folder, report = page.folder_for(scale) if is_published else None, {}
     for name in names:
-        plan = page.PLANS[name] if is_published else page.Plan(rounds)
+        plan = plan_of(name, is_published)
         try:
             report[name] = measured_row(name, plan.rounds, scale * plan.scale)
         except Exception:

@@ -56,6 +56,11 @@ def allocated_bytes(pid):
     return int(Path(f"/proc/{pid}/status").read_text().split("RssAnon:")[1].split()[0]) * 1024
 
 
+def disk_read_bytes(pid):
+    """Returns the bytes that a process has read from disks, including the kernel's read-ahead for it."""
+    return int(Path(f"/proc/{pid}/io").read_text().split("read_bytes:")[1].split()[0])
+
+
 def seconds_of(action, *arguments):
     """Returns the duration of a call."""
     started = time.monotonic()

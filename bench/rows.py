@@ -1,16 +1,13 @@
 """The benchmarks. Each function takes a factory for brokers and a scale, and returns its results by name."""
 
-import concurrent.futures
 import functools
 import os
 import statistics
-import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
 
-from bench import groups, large_cluster, many_partitions, measure, one_record, reassignment, replication
+from bench import cloud_disk, groups, large_cluster, many_partitions, measure, one_record, reassignment, replication
 from bench import share, smallest, throughput, tls, tools, transactions
 from bench.throughput import GB, whole
 from tests.harness.checks import wait_until
@@ -161,53 +158,6 @@ def partitions(make, scale):
     }
 
 
-def behind(make, scale):
-    """Latency of a paced stream, without and with a consumer that reads old data from the disk."""
-    old = {"topic": "old", "partitions": PARTITIONS, "records": whole(4 * GB / RECORD_BYTES * scale)}
-    stream = {
-        "topic": "paced", "partitions": PARTITIONS, "rate": 5_000, "bytes": RECORD_BYTES, "linger": 5,
-        "seconds": whole(30 * scale)}
-    with make() as broker:
-        for topic in ("old", "paced"):
-            measure.drive("create", broker.bootstrap, topic=topic, partitions=PARTITIONS)
-        measure.drive("produce", broker.bootstrap, bytes=RECORD_BYTES, **old)
-        # After the restart, the old data is not in the broker's memory.
-        stop_after_write_back(broker)
-        broker.start()
-        measure.drive("paced", broker.bootstrap, **stream)
-        quiet = measure.drive("paced", broker.bootstrap, **stream)
-        reader = threading.Event()
-        with concurrent.futures.ThreadPoolExecutor() as pool:
-            rates = pool.submit(read_again_and_again, broker, old, reader)
-            disturbed = measure.drive("paced", broker.bootstrap, **stream)
-            reader.set()
-        broker.stop()
-    return {
-        "behind_quiet_p99_ms": quiet["p99_ms"],
-        "behind_p99_ms": disturbed["p99_ms"],
-        "behind_times": disturbed["p99_ms"] / quiet["p99_ms"],
-        "behind_read_mb_s": statistics.mean(rates.result()),
-    }
-
-
-def read_again_and_again(broker, old, enough):
-    """Reads a topic repeatedly until `enough` is set, each time with a cold page cache. Returns the MB/s of each time."""
-    rates = []
-    while not enough.is_set():
-        forget(broker.data)
-        read = measure.drive("consume", broker.bootstrap, **old)
-        rates.append(read["bytes"] / 1e6 / read["seconds"])
-    return rates
-
-
-def forget(directory):
-    """Removes all segments from the page cache."""
-    os.sync()
-    for path in Path(directory).glob("old-*/*.log"):
-        with open(path, "rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
-
 def open_files(pid):
     """Returns the number of open file descriptors of a process."""
     return len(os.listdir(f"/proc/{pid}/fd"))
@@ -283,12 +233,14 @@ ROWS = {
     "produce": Row(throughput.produce, 5, from_memory=True),
     "produce-long": load("produce-long", 15, from_memory=True),
     "produce-slow": Row(functools.partial(throughput.only_produce, "produce-slow"), 3, slow_disk="100MB", needs_root=True),
-    "produce-prepared": load("produce-prepared", 15, from_memory=True),
+    "produce-prepared": Row(throughput.prepared, 15, from_memory=True, minimal=throughput.minimal_prepared),
     "produce-small": load("produce-small", 3),
     "produce-lz4": load("produce-lz4", 4),
     "produce-1": load("produce-1", 5),
     "produce-256": load("produce-256", 5, reserved_gb=9),
     "produce-java": Row(throughput.java, 7),
+    "produce-java-1": Row(cloud_disk.java, 2, is_cluster=True, needs_root=True),
+    "late-groups": Row(cloud_disk.late_groups, 2, is_cluster=True, needs_root=True),
     "serial": Row(one_record.serial, minimal=functools.partial(one_record.minimal_serial, "serial", 1)),
     "trickle": Row(functools.partial(one_record.trickle, "trickle", 12), minimal=one_record.minimal_trickle),
     "trickle-1000": Row(functools.partial(one_record.trickle, "trickle-1000", 1000)),
@@ -304,7 +256,7 @@ ROWS = {
     "groups": Row(groups.run),
     "share": Row(share.run, 1),
     "partitions": Row(partitions),
-    "behind": Row(behind, 5),
+    "behind": Row(smallest.behind, 2, is_cluster=True, needs_root=True),
     "cleaner": Row(cleaner, 3),
     "tools": Row(tools.tools, 12),
     "tls": Row(tls.rates, 5),

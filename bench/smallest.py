@@ -1,41 +1,40 @@
-"""A broker on the smallest machine: one core and 256 MB without swap. Linux enforces both limits, so this row needs root."""
+"""A broker with 256 MB and no swap. Linux enforces the limit, so these rows need root."""
 
 import contextlib
 import json
 import os
-import re
+import statistics
 import subprocess
 import sys
-from pathlib import Path
+import time
 
-from bench import measure
+from bench import measure, page_cache
 from bench.throughput import Load
+from tests.harness.cgroups import memory_limit
 from tests.harness.checks import Failure, wait_until
 from tests.harness.clusters import COMBINED
 
 MEMORY_BYTES = 256_000_000
 LOAD = Load(gigabytes=1)
 STEP_SECONDS_MAX = 60
+STREAM = {"topics": "steady", "partitions": LOAD.partitions, "rate": 5000, "bytes": LOAD.value_bytes, "linger": 5}
+STREAM_SECONDS = 12
 # Apache Kafka's usual heap and the buffer of its log cleaner do not fit. Yeoul keeps its default settings.
 SMALL_JVM = ["-Xmx96M", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+ExitOnOutOfMemoryError"]
 SMALL_KAFKA = {"log.cleaner.dedupe.buffer.size": 4 << 20}
 
 
 @contextlib.contextmanager
-def memory_limit():
-    """Provides the words that run a command with the limit, which includes the command's page cache."""
-    version_1 = re.search(r"^\d+:memory:/(.*)", Path("/proc/self/cgroup").read_text(), re.MULTILINE)
-    if not version_1:
-        yield ["systemd-run", "--quiet", "--scope", f"--property=MemoryMax={MEMORY_BYTES}", "--property=MemorySwapMax=0"]
-        return
-    group = Path("/sys/fs/cgroup/memory", version_1[1], f"yeoul-bench-{os.getpid()}")
-    group.mkdir()
-    try:
-        (group / "memory.limit_in_bytes").write_text(str(MEMORY_BYTES))
-        (group / "memory.swappiness").write_text("0")
-        yield ["sh", "-c", 'echo $$ >"$0" && exec "$@"', group / "cgroup.procs"]
-    finally:
-        group.rmdir()
+def small_broker(make, wrapper=()):
+    """Provides a broker that has the memory limit and has not started, and its cluster."""
+    cluster = make([COMBINED])
+    node = cluster[1]
+    if node.is_apache_kafka():
+        node.jvm, node.extra = SMALL_JVM, SMALL_KAFKA
+    with memory_limit(MEMORY_BYTES) as limited:
+        node.wrapper = [*limited, *wrapper]
+        check_enforced(node.wrapper)
+        yield node, cluster
 
 
 def check_enforced(wrapper):
@@ -47,14 +46,9 @@ def check_enforced(wrapper):
 
 
 def run(make, scale):
-    """Writes 1 GB at full speed and reads it. A broker that exits or hangs has only the figures of its completed steps."""
-    cluster, results = make([COMBINED]), {"smallest_survived": 0}
-    node = cluster[1]
-    if node.is_apache_kafka():
-        node.jvm, node.extra = SMALL_JVM, SMALL_KAFKA
-    with memory_limit() as limited:
-        node.wrapper = [*limited, "taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]
-        check_enforced(node.wrapper)
+    """Writes 1 GB at full speed and reads it, on one core. A broker that exits or hangs has only the figures of its completed steps."""
+    results = {"smallest_survived": 0}
+    with small_broker(make, ["taskset", "--cpu-list", str(max(os.sched_getaffinity(0)))]) as (node, cluster):
         try:
             with cluster:
                 cluster.create_topic("load", partitions=LOAD.partitions)
@@ -66,13 +60,62 @@ def run(make, scale):
     return results
 
 
-def mb_s(node, command, scale):
+def behind(make, scale):
+    """A producer's latency without and with a replay of four times the memory. The row fails if Yeoul exits or hangs."""
+    with small_broker(make) as (node, cluster):
+        try:
+            with cluster:
+                return {"behind_survived": 1, **replay_figures(node, scale)}
+        except Failure as failure:
+            if not node.is_apache_kafka():
+                raise
+            print(f"behind: {failure}", file=sys.stderr)
+            return {"behind_survived": 0}
+
+
+def replay_figures(node, scale):
+    for topic in ("load", "steady"):
+        measure.drive("create", node.bootstrap, topic=topic, partitions=LOAD.partitions)
+    mb_s(node, "produce", scale)
+    page_cache.evict(node, "load")
+    seconds, rates = STREAM_SECONDS * scale, []
+    quiet = p99_ms_during(node, seconds, lambda: time.sleep(seconds))
+    before = measure.disk_read_bytes(node.pid())
+    disturbed = p99_ms_during(node, seconds, lambda: rates.append(mb_s(node, "consume", scale)))
+    return {
+        "behind_quiet_p99_ms": quiet,
+        "behind_p99_ms": disturbed,
+        "behind_times": disturbed / quiet,
+        "behind_read_mb_s": statistics.harmonic_mean(rates),
+        "behind_disk_gb": (measure.disk_read_bytes(node.pid()) - before) / 1e9 / len(rates)}
+
+
+def p99_ms_during(node, seconds, action):
+    """Repeats the action for at least this time, beside a steady producer."""
+    with measure.begin("steady", node.bootstrap, **STREAM) as producer:
+        try:
+            deadline = time.monotonic() + seconds
+            while time.monotonic() < deadline:
+                action()
+            producer.stdin.close()
+            return result_of(producer, node, STEP_SECONDS_MAX)["p99_ms"]
+        finally:
+            producer.kill()
+
+
+def result_of(driver, node, seconds):
     """Fails as soon as the broker exits. librdkafka would retry for minutes."""
+    wait_until(lambda: node.is_running() and driver.poll() is not None, seconds, f"{driver.args[1]} ends", pause=0.02)
+    if driver.returncode != 0:
+        raise RuntimeError(f"bench-driver failed with exit code {driver.returncode}")
+    return json.load(driver.stdout)
+
+
+def mb_s(node, command, scale):
     words = measure.arguments(command, node.bootstrap, {"topic": "load", "records": LOAD.records(scale), **LOAD.options()})
     with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as driver:
         try:
-            wait_until(lambda: node.is_running() and driver.poll() is not None, STEP_SECONDS_MAX * max(1, scale), f"{command} ends", pause=0.1)
-            result = json.loads(measure.finish(driver))
+            result = result_of(driver, node, STEP_SECONDS_MAX * max(1, scale))
         finally:
             driver.kill()
     return result["bytes"] / 1e6 / result["seconds"]

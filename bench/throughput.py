@@ -3,8 +3,9 @@
 import functools
 import tempfile
 from dataclasses import dataclass
+from types import SimpleNamespace
 
-from bench import measure, tools
+from bench import measure, page_cache, tools
 from tests.harness.ports import reserve_port
 
 GB = 1_000_000_000
@@ -17,13 +18,12 @@ def whole(number):
 
 @dataclass(frozen=True)
 class Load:
-    """Records of one size, sent round-robin to all partitions. `command` selects the client of the load driver."""
+    """Records of one size, sent round-robin to all partitions."""
 
     gigabytes: float = 2
     value_bytes: int = 1024
     partitions: int = 16
     codec: str = "none"
-    command: str = "produce"
 
     def options(self):
         return {"partitions": self.partitions, "bytes": self.value_bytes, "codec": self.codec}
@@ -37,12 +37,13 @@ LOADS = {
     "produce": Load(),
     "produce-long": Load(gigabytes=12),
     "produce-slow": Load(gigabytes=0.8),
-    "produce-prepared": Load(gigabytes=12, command="prepared"),
     "produce-small": Load(gigabytes=1, value_bytes=100),
     "produce-lz4": Load(codec="lz4"),
     "produce-1": Load(partitions=1),
     "produce-256": Load(partitions=256),
 }
+PREPARED_WARM_UP = Load(gigabytes=0.25)
+PREPARED_LOADS = {"prepared": LOADS["produce"], "prepared-long": LOADS["produce-long"]}
 # The settings of Kafka's Java client. Its defaults are acks=all, idempotent, linger 5 ms, and batches of 16 KiB.
 JAVA_CLIENTS = {"produce-java": {}, "produce-java-128k": tools.PRODUCER}
 
@@ -73,8 +74,8 @@ def written(broker, name, scale):
     for topic in ("warm", "load"):
         measure.drive("create", broker.bootstrap, topic=topic, partitions=load.partitions)
     warm_up = whole(load.records(scale) * min(1, WARM_UP_GB_MAX / load.gigabytes))
-    measure.drive(load.command, broker.bootstrap, topic="warm", records=warm_up, **options)
-    result = measure.driven_with_use(broker, load.command, topic="load", records=load.records(scale), **options)
+    measure.drive("produce", broker.bootstrap, topic="warm", records=warm_up, **options)
+    result = measure.driven_with_use(broker, "produce", topic="load", records=load.records(scale), **options)
     return rates_with_disk(name, result)
 
 
@@ -94,10 +95,11 @@ def produce(make, scale):
         results = written(broker, "produce", scale)
         options = {"partitions": load.partitions, "records": load.records(scale)}
         measure.drive("consume", broker.bootstrap, topic="warm", **options)
-        results |= rates("consume", measure.driven_with_use(broker, "consume", topic="load", **options))
+        with page_cache.observed("consume", broker, "load") as cache:
+            results |= rates("consume", measure.driven_with_use(broker, "consume", topic="load", **options))
         resident = measure.resident_bytes(broker.pid())
         broker.stop()
-    return {**results, "loaded_resident_mb": resident / 1e6, "client_limit_mb_s": client_limit_mb_s(scale)}
+    return {**results, **cache, "loaded_resident_mb": resident / 1e6, "client_limit_mb_s": client_limit_mb_s(scale)}
 
 
 def only_produce(name, make, scale):
@@ -105,6 +107,33 @@ def only_produce(name, make, scale):
     with make() as broker:
         results = written(broker, name, scale)
         broker.stop()
+    return results
+
+
+def prepared(make, scale):
+    """Repeats one batch, so that the client needs little CPU time."""
+    with make() as broker:
+        measure.drive("create", broker.bootstrap, topic="load", partitions=PREPARED_WARM_UP.partitions)
+        return prepared_rates(broker, scale)
+
+
+def minimal_prepared(home, scale):
+    """The minimal server writes the same batches through the page cache, and flushes each."""
+    bootstrap = f"127.0.0.1:{reserve_port()}"
+    with measure.begin("minimal", bootstrap, topic="load", partitions=PREPARED_WARM_UP.partitions, segments=home) as server:
+        results = prepared_rates(SimpleNamespace(bootstrap=bootstrap, home=home, pid=lambda: server.pid), scale)
+        measure.finish(server)
+    return results
+
+
+def prepared_rates(server, scale):
+    def send(load):
+        return measure.driven_with_use(server, "prepared", topic="load", records=load.records(scale), **load.options())
+
+    send(PREPARED_WARM_UP)
+    results = {}
+    for name, load in PREPARED_LOADS.items():
+        results |= rates_with_disk(name, send(load))
     return results
 
 
@@ -122,9 +151,9 @@ def java(make, scale):
     return results
 
 
-def send_with_java(side, topic, settings):
+def send_with_java(side, topic, settings, partitions=tools.PARTITIONS):
     """Sends the records to a new topic. Returns the same fields as the load driver."""
-    measure.drive("create", side.bootstrap, topic=topic, partitions=tools.PARTITIONS)
+    measure.drive("create", side.bootstrap, topic=topic, partitions=partitions)
     use = side.use_to_produce("kafka", topic, settings)
     return {
         "bytes": side.records * side.load.value_bytes, "seconds": use.seconds, "driver_cpu_seconds": use.cpu_seconds}

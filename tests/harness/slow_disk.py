@@ -10,6 +10,7 @@ be faster. SLOW_DISK_GB sets the size (20). Exit code 3: this machine cannot pro
 The disk is an ext4 file system on a loop device. The device's file is served over FUSE by this program, which delays its responses: one
 write or flush after the other, and reads at once (except in the profile `reads`). This limits every write, whether direct, flushed, or written back by the kernel later.
 The limits of cgroups (`blkio.throttle.write_iops_device`) are less exact: they let ten writes pass at once and then none for 100 ms.
+But they cost no CPU time, so benchmarks that limit reads and operations use cgroups.py.
 """
 
 import collections

@@ -10,6 +10,7 @@ mod latency;
 mod minimal;
 mod paced;
 mod prepared;
+mod segments;
 mod serial;
 mod session;
 mod single;
@@ -28,7 +29,7 @@ const USAGE: &str = "bench-driver COMMAND --bootstrap HOST:PORT [--NAME VALUE ..
   first    --topic T                     wait for a broker to start, until the first record is acknowledged
   produce  --topic T --partitions N --records N --bytes N [--codec lz4]    librdkafka, acks=all, idempotent
   prepared --topic T --partitions N --records N --bytes N     repeat a prepared batch of 1 MB, acks=all
-  minimal  --topic T --partitions N [--journal FILE] [--followers A,B]    serve producers on HOST:PORT, until the end of the input
+  minimal  --topic T --partitions N [--journal FILE | --segments DIRECTORY] [--followers A,B]    serve producers on HOST:PORT, until the end of the input
   keyed    --topic T --records N --bytes N --keys N           like produce, with this number of keys, to one partition
   consume  --topic T --partitions N --records N               librdkafka, from the beginning
   session  --topic T --partitions N      consume in a fetch session, until the end of the input

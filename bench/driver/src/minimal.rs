@@ -1,15 +1,19 @@
 //! A server that does the least for a record. It shows what the machine allows with the same client.
 //!
 //! The thread of a connection forwards each Produce request to the followers, writes it to the journal, waits for the followers, and responds.
-//! A follower is another such server. Without a journal, the server discards the records. It never checks them.
+//! A follower is another such server. With segments, a connection has a thread for each request in flight, so that the flushes overlap.
+//! Without a journal or segments, the server discards the records. It never checks them.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
 
 use crate::Failure;
 use crate::arguments::Arguments;
 use crate::journal::Journal;
+use crate::prepared::IN_FLIGHT_MAX;
+use crate::segments::Segments;
 use crate::wire::{API_VERSIONS, FETCH, Fields, INIT_PRODUCER_ID, METADATA, PRODUCE, Reading};
 use crate::wire::{await_acknowledgement, connect};
 
@@ -24,6 +28,14 @@ struct Cluster {
     topic: String,
     partitions: i32,
     replicas: Arc<Mutex<Replicas>>,
+    segments: Option<Arc<Segments>>,
+}
+
+/// The receiving side of a connection with several threads.
+struct Requests<'a> {
+    stream: &'a TcpStream,
+    /// Closes when the latest request has its response.
+    answered: Receiver<()>,
 }
 
 struct Replicas {
@@ -36,7 +48,9 @@ pub fn minimal(arguments: &Arguments) -> Result<String, Failure> {
     let listener = TcpListener::bind(arguments.text("bootstrap")?)?;
     let (topic, partitions) = (arguments.text("topic")?.to_owned(), arguments.number("partitions")?);
     let replicas = Arc::new(Mutex::new(Replicas::open(arguments)?));
-    let cluster = Cluster { address: listener.local_addr()?, topic, partitions, replicas };
+    let segments = arguments.text("segments").ok().map(|directory| Segments::create(directory, partitions));
+    let segments = segments.transpose()?.map(Arc::new);
+    let cluster = Cluster { address: listener.local_addr()?, topic, partitions, replicas, segments };
     std::thread::spawn(move || cluster.accept(&listener));
     println!("listening");
     io::copy(&mut io::stdin(), &mut io::sink())?;
@@ -71,14 +85,42 @@ impl Cluster {
 
     fn serve(&self, stream: TcpStream) -> Result<(), Failure> {
         stream.set_nodelay(true)?;
-        let mut stream = BufReader::new(stream);
-        let (mut size, mut request) = ([0; 4], Vec::new());
-        while stream.read_exact(&mut size).is_ok() {
-            request.resize(u32::from_be_bytes(size) as usize, 0);
-            stream.read_exact(&mut request)?;
-            stream.get_mut().write_all(&Fields::default().bytes(&self.respond(&request)?.done()).done())?;
+        if self.segments.is_some() {
+            self.serve_concurrently(&stream);
+            return Ok(());
+        }
+        let (mut stream, mut request) = (BufReader::new(stream), Vec::new());
+        while receive(&mut stream, &mut request).is_ok() {
+            send(stream.get_ref(), self.respond(&request)?)?;
         }
         Ok(())
+    }
+
+    fn serve_concurrently(&self, stream: &TcpStream) {
+        let requests = Mutex::new(Requests { stream, answered: channel().1 });
+        std::thread::scope(|scope| {
+            for _ in 0..IN_FLIGHT_MAX {
+                scope
+                    .spawn(|| self.take_turns(&requests, stream).unwrap_or_else(|error| eprintln!("minimal: {error}")));
+            }
+        });
+    }
+
+    /// Receives and stores a request, and responds after the thread with the previous request.
+    fn take_turns(&self, requests: &Mutex<Requests<'_>>, stream: &TcpStream) -> Result<(), Failure> {
+        let mut request = Vec::new();
+        loop {
+            let mut turn = requests.lock().map_err(|_| "another thread panicked")?;
+            if receive(&mut turn.stream, &mut request).is_err() {
+                return Ok(());
+            }
+            let (_unanswered, answered) = channel();
+            let previous = std::mem::replace(&mut turn.answered, answered);
+            drop(turn);
+            let response = self.respond(&request)?;
+            let _closed = previous.recv();
+            send(stream, response)?;
+        }
     }
 
     fn respond(&self, request: &[u8]) -> Result<Fields, Failure> {
@@ -92,10 +134,20 @@ impl Cluster {
             INIT_PRODUCER_ID => Ok(header.i32(0).i16(0).i64(1).i16(0)),
             PRODUCE => {
                 self.replicas.lock().map_err(|_| "another connection panicked")?.store(request)?;
-                acknowledge(fields, header)
+                self.produce(fields, header)
             }
             _ => Err(format!("the client sent the unsupported API {api_key}").into()),
         }
+    }
+
+    /// Answers a Produce request of version 7 that contains a single partition.
+    fn produce(&self, mut request: Reading<'_>, header: Fields) -> Result<Fields, Failure> {
+        request.skip(2 + 2 + 4 + 4)?; // null transactional id, acks, timeout, number of topics
+        let (topic, _partitions, index) = (request.string()?, request.i32()?, request.i32()?);
+        if let Some(segments) = &self.segments {
+            segments.append(index, request.bytes()?)?;
+        }
+        Ok(header.i32(1).string(&topic).i32(1).i32(index).i16(0).i64(0).i64(-1).i64(0).i32(0))
     }
 
     fn metadata(&self, header: Fields) -> Fields {
@@ -113,9 +165,13 @@ fn api_versions(header: Fields) -> Fields {
     apis.i32(0).i8(0)
 }
 
-/// Answers a Produce request of version 7 that contains a single partition.
-fn acknowledge(mut request: Reading<'_>, header: Fields) -> Result<Fields, Failure> {
-    request.skip(2 + 2 + 4 + 4)?; // null transactional id, acks, timeout, number of topics
-    let (topic, _partitions, index) = (request.string()?, request.i32()?, request.i32()?);
-    Ok(header.i32(1).string(&topic).i32(1).i32(index).i16(0).i64(0).i64(-1).i64(0).i32(0))
+fn receive(stream: &mut impl Read, request: &mut Vec<u8>) -> io::Result<()> {
+    let mut size = [0; 4];
+    stream.read_exact(&mut size)?;
+    request.resize(u32::from_be_bytes(size) as usize, 0);
+    stream.read_exact(request)
+}
+
+fn send(mut stream: &TcpStream, response: Fields) -> io::Result<()> {
+    stream.write_all(&Fields::default().bytes(&response.done()).done())
 }

@@ -14,7 +14,7 @@ use crate::wire::{ACKS_ALL, await_acknowledgement, batch_of, connect, produce};
 /// The values of a batch. With their headers, they are about as large as a full batch of librdkafka.
 const VALUES_BYTES: usize = 980_000;
 /// The limit of idempotent producers.
-const IN_FLIGHT_MAX: usize = 5;
+pub const IN_FLIGHT_MAX: usize = 5;
 
 /// Sends at least this many records on a single connection, round-robin to all partitions.
 pub fn prepared(arguments: &Arguments) -> Result<String, Failure> {
