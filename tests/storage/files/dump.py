@@ -9,7 +9,7 @@ TROUBLE = re.compile(r"mismatch|corrupt|Exception|Found timestamp|is followed by
 # The tool prints this for the first record of every segment except the first one of a partition, regardless of the writer.
 HARMLESS = "-1 is followed by"
 KAFKAS_NAMES = re.compile(
-    r"\.lock|\.kafka_cleanshutdown|meta\.properties|bootstrap\.checkpoint|[a-z-]+-checkpoint|"
+    r"\.lock|\.kafka_cleanshutdown|meta\.properties|bootstrap\.checkpoint|[a-z-]+-checkpoint|leader-epoch-checkpoint\.crc|"
     r"quorum-state|partition\.metadata|\d{20}(-\d{10})?\.(log|index|timeindex|txnindex|txnproof|unflushed|snapshot|checkpoint)(\.deleted)?")
 
 

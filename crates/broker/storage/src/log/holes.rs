@@ -75,9 +75,15 @@ impl Log {
             segment.release_file();
         }
         let offsets = segment.base_offset()..self.end_of(segment);
-        // A truncation removes epochs before their batches.
-        let epochs = if self.is_truncating() { LeaderEpochs::default() } else { self.epochs.read().within(&offsets) };
+        let epochs = self.expected_epochs(&offsets);
         (HoleScan::new(segment.size(), offsets, self.log_start_offset()).with_epochs(epochs), state.segment_cuts)
+    }
+
+    /// Returns the leader epochs that the batches at these offsets must have. It returns none if no repair could settle a difference.
+    pub(super) fn expected_epochs(&self, offsets: &Range<i64>) -> LeaderEpochs {
+        // A truncation removes epochs before their batches.
+        let is_exempt = self.is_truncating() || self.id.topic_id == Uuid::METADATA_TOPIC_ID;
+        if is_exempt { LeaderEpochs::default() } else { self.epochs.read().within(offsets) }
     }
 
     fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, segment_cuts: u64) {

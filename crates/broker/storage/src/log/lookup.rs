@@ -58,8 +58,8 @@ impl Log {
             if segment.max_timestamp()?.map_or(NO_TIMESTAMP, |max| max.timestamp) < timestamp {
                 continue;
             }
-            let found = segment.find_timestamp(timestamp, from, segment.size(), INFLATED_BYTES_MAX)?;
-            if let Some(found) = found {
+            let found = segment.find_timestamp(timestamp, from, segment.size(), INFLATED_BYTES_MAX);
+            if let Some(found) = found.inspect_err(|error| self.suspect_after(error, &segment))? {
                 let (timestamp, offset, leader_epoch) = (found.timestamp, found.offset, found.leader_epoch);
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
             }

@@ -134,7 +134,7 @@ impl Log {
                 let SegmentRange { position, len, base_offset, end_offset } = range;
                 let offsets = base_offset..end_offset;
                 let is_unlisted = current.findings().is_some_and(|found| found.has_unlisted_epochs);
-                let epochs = if is_unlisted { LeaderEpochs::default() } else { self.epochs.read().within(&offsets) };
+                let epochs = if is_unlisted { LeaderEpochs::default() } else { self.expected_epochs(&offsets) };
                 let check = self.context.suspects.watch(self, &current, BatchChecker::new(len, offsets, epochs));
                 let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
                 let may_have_empty_batches = current.has_empty_batches();

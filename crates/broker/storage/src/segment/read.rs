@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use host::OpenMode;
-use protocol::records::{BatchHeader, Record, records};
+use protocol::records::{BatchHeader, Record, records, verify};
 
 use super::index::{Entry, Floor, floor_in_file};
 use super::ordered::Ordered;
@@ -273,6 +273,7 @@ impl Segment {
     ) -> Result<Option<Record>, SegmentError> {
         let corrupt = |source| self.corrupt(position, source);
         let batch = self.read(position, header.size_in_bytes())?;
+        verify(&batch).map_err(corrupt)?;
         for record in records(&batch, inflated_bytes_max).map_err(corrupt)? {
             let record = record.map_err(corrupt)?;
             if wanted(&record) {

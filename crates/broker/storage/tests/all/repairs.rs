@@ -181,7 +181,7 @@ fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
 fn a_read_reveals_a_hole_which_reads_then_refuse_also_after_a_restart() {
     let (batches, replica) = (batches(), Replica::with(&batches()));
     replica.damage(&batches[7], 80..90);
-    assert!(replica.log.load(replica.log.read(from(0)).unwrap().data).is_err());
+    assert_eq!(replica.verified(), None);
     assert_eq!(replica.scan_suspects(), [(7, 8)]);
     assert_eq!(bytes_of(replica.log.read(from(0)).unwrap().data).unwrap(), batches[..7].concat());
     assert!(replica.log.read(from(7)).is_err());
