@@ -13,7 +13,7 @@ use crate::cleaner::is_placeholder;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::{names, store_whole};
 use crate::producers::{Producers, sequences_below};
-use crate::segment::{PartitionDir, Segment, SegmentError};
+use crate::segment::{MISPLACED, PartitionDir, Segment, SegmentError, check_count};
 
 /// The producer state at an offset that is not in a segment yet.
 pub(super) struct PendingSnapshot {
@@ -197,7 +197,7 @@ impl Log {
         Ok(producers)
     }
 
-    /// Calls `on_batch` with the batches between two offsets, from segments or memory.
+    /// Calls `on_batch` with the batches between two offsets, from segments or memory. Fails at a damaged header, but not at damaged records.
     pub(super) fn for_each_batch(
         &self,
         from: i64,
@@ -207,12 +207,15 @@ impl Log {
         let mut next = from;
         while next < to {
             let Some(run) = self.read_run(next, to)? else { break };
+            let first = next;
             for batch in Batches::new(&run) {
-                let Ok((header, bytes)) = batch else { break };
-                if header.last_offset() >= next {
-                    on_batch(&header, bytes);
-                    next = header.next_offset();
+                let (header, bytes) = batch.map_err(|fault| self.damage_at(first, fault))?;
+                check_count(&header).map_err(|fault| self.damage_at(first, fault))?;
+                if header.last_offset() < next || header.base_offset >= to && !header.is_legacy() {
+                    return Err(self.damage_at(first, MISPLACED));
                 }
+                on_batch(&header, bytes);
+                next = header.next_offset();
             }
         }
         Ok(())

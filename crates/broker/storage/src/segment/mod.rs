@@ -37,7 +37,7 @@ pub use checker::BatchChecker;
 pub(crate) use file_state::FileState;
 pub(crate) use holes::{Findings, Hole, HoleScan};
 pub(crate) use markers::{MarkerScan, OpenTransactions};
-pub(crate) use neighbors::check_within;
+pub(crate) use neighbors::{MISPLACED, check_count, check_within};
 pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};

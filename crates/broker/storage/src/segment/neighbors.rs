@@ -35,7 +35,7 @@ pub(crate) fn check_within(batch: &BatchHeader, range: Range<i64>) -> Result<(),
 }
 
 /// Checks the record count of an unverified batch. It is the last field, so a damaged sector that begins in the header also covers it.
-pub(super) fn check_count(batch: &BatchHeader) -> Result<(), BatchError> {
+pub(crate) fn check_count(batch: &BatchHeader) -> Result<(), BatchError> {
     let count_min = i64::from(batch.size_in_bytes() > HEADER_BYTES);
     let is_possible = batch.is_legacy() || (count_min..=offset_count(batch)).contains(&i64::from(batch.records_count));
     is_possible.then_some(()).ok_or(BatchError::InvalidRecord("the record count does not match the batch"))

@@ -112,3 +112,13 @@ fn a_replay_skips_no_lost_batch_between_those_of_the_journal() {
     let Err(StorageError::LostRecords { lost_records, .. }) = start(&disk, false) else { panic!("it starts") };
     assert_eq!(lost_records.missing.to_string(), "t-0 offsets 1");
 }
+
+#[sim::test]
+fn a_truncation_takes_no_producer_state_from_a_damaged_header() {
+    let (disk, batches) = killed(&[LARGE; 4]);
+    let dir = start(&disk, true).unwrap();
+    let (log, position) = (&dir.logs()[0], size_of(&batches[..1]) + 43);
+    fill(&disk, position..position + 512, 0x55);
+    assert!(matches!(truncate(log, 3), Err(storage::AppendError::Storage(error)) if error.is_damaged_batch()));
+    assert_eq!((log.log_end_offset(), log.producers().len()), (4, 0));
+}

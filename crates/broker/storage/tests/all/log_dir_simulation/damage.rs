@@ -16,8 +16,8 @@ use crate::support::DIR;
 /// The bytes of a batch with its offset and with its leader epoch. No checksum covers them.
 const OFFSET: Range<u64> = 0..8;
 const LEADER_EPOCH: Range<u64> = 12..16;
-/// The bytes that determine the place of a batch: offset and length, format, and the delta of its last offset.
-const PLACE: [Range<u64>; 3] = [0..12, 16..17, 23..27];
+/// The bytes that determine the place of a batch: offset and length, format, the delta of its last offset, and the record count.
+const PLACE: [Range<u64>; 4] = [0..12, 16..17, 23..27, 57..61];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Damage {
