@@ -147,7 +147,10 @@ fn load(
     let mut epochs = match stored {
         Err(error @ FileError::Malformed { .. }) => {
             tracing::warn!(%error, "the broker restores a damaged leader epoch file from the log");
-            epochs_in(partition_dir, &bases)?
+            let restored = epochs_in(partition_dir, &bases)?;
+            // After a failure, the next flush or the next start does this again.
+            let _ = leader_epochs::store(disk, &path, &restored);
+            restored
         }
         Ok(_) if files.lacks_epochs() => epochs_in(partition_dir, &bases)?,
         loaded => loaded?,
