@@ -2,7 +2,6 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -96,8 +95,23 @@ pub trait File: Send + Sync {
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Reads from a position. Returns fewer bytes near the end of the file, and none at the end.
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
-    /// Like [`read_at`](File::read_at), for a few bytes without their neighbours. Uses direct I/O if possible, to avoid read-ahead by the
-    /// kernel.
+    /// Fills the buffer from the page cache, and never waits for the disk. Returns whether all bytes were there, or `None` if the file
+    /// system has no such reads. The kernel starts to load missing pages.
+    fn read_cached_at(&self, buf: &mut [u8], at: u64) -> Option<bool>;
+    /// Starts to load a range into the page cache. Returns `false` if that has needed no disk read. Can block.
+    fn prefetch(&self, range: Range<u64>) -> bool;
+    /// Loads a range with the read-ahead of the kernel, which is faster than a prefetch, and then disables it. Returns the bytes that were
+    /// requested from the disk, also behind the range, or 0 if that is unknown. Blocks.
+    fn stream(&self, _range: Range<u64>) -> u64 {
+        0
+    }
+    /// Returns whether a byte is in the page cache, and starts to load it otherwise. Can block.
+    fn is_cached(&self, at: u64) -> bool {
+        self.read_cached_at(&mut [0], at).unwrap_or_else(|| !self.prefetch(at..at + 1))
+    }
+    /// Lets each read of this open file load only its own pages.
+    fn disable_read_ahead(&self) {}
+    /// Like [`read_at`](File::read_at), but past the page cache if the file system supports direct I/O.
     fn read_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         self.read_at(buf, at)
     }
@@ -108,7 +122,7 @@ pub trait File: Send + Sync {
     fn read_exact_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
         fill(buf, at, |buf, at| self.read_at(buf, at))
     }
-    /// Like [`read_exact_at`](File::read_exact_at), for a few bytes without their neighbours.
+    /// Like [`read_exact_at`](File::read_exact_at), but past the page cache.
     fn read_exact_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<()> {
         fill(buf, at, |buf, at| self.read_uncached_at(buf, at))
     }
@@ -144,10 +158,6 @@ pub trait File: Send + Sync {
     }
     /// Returns the same file, opened for reading with [direct I/O](OpenMode::Direct). `None` if that is not supported.
     fn direct(&self) -> Option<Arc<dyn File>> {
-        None
-    }
-    /// Returns the file descriptor for `sendfile`, if there is one.
-    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         None
     }
 }

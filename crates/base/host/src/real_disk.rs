@@ -1,18 +1,18 @@
 //! The file systems of the machine.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::mem;
 use std::num::NonZero;
 use std::ops::Range;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::UNIX_EPOCH;
 
 use rustix::fs::{Advice, FallocateFlags, FlockOperation, OFlags, fadvise, fallocate, fcntl_lock, flock, statvfs};
-use rustix::io::{Errno, pwritev};
+use rustix::io::{Errno, ReadWriteFlags, preadv2, pwritev};
 
 use crate::aligned::{AlignedBuffer, BLOCK_BYTES};
 use crate::disk::{DirEntry, Disk, File, FileLock, OpenMode, Space};
@@ -23,6 +23,8 @@ use crate::residency;
 const DSYNC: OFlags = OFlags::from_bits_retain(0o10000);
 /// The kernel accepts at most this many buffers in one call (`IOV_MAX`).
 const BUFFERS_MAX: usize = 1024;
+/// The kernel shortens a prefetch to a limit of the disk, which is usually at least this size.
+const PREFETCH_BYTES_MIN: usize = 128 * 1024;
 
 /// The file systems of the machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -106,6 +108,36 @@ impl File for RealFile {
         }
     }
 
+    fn read_cached_at(&self, buf: &mut [u8], at: u64) -> Option<bool> {
+        match preadv2(&self.file, &mut [IoSliceMut::new(buf)], at, ReadWriteFlags::NOWAIT) {
+            Ok(read) => Some(read == buf.len()),
+            Err(Errno::AGAIN) => Some(false),
+            Err(_) => None,
+        }
+    }
+
+    fn prefetch(&self, range: Range<u64>) -> bool {
+        let before = thread_read_bytes();
+        for start in range.clone().step_by(PREFETCH_BYTES_MIN) {
+            let _ = fadvise(&self.file, start, NonZero::new(range.end - start), Advice::WillNeed);
+        }
+        before.is_none() || thread_read_bytes() != before
+    }
+
+    fn stream(&self, Range { mut start, end }: Range<u64>) -> u64 {
+        let (before, len) = (thread_read_bytes(), (end - start) as usize);
+        let Ok(null) = OpenOptions::new().write(true).open("/dev/null") else { return 0 };
+        let _ = fadvise(&self.file, 0, None, Advice::Normal);
+        // This is a read without a copy.
+        let _ = rustix::fs::sendfile(null, &self.file, Some(&mut start), len);
+        self.disable_read_ahead();
+        thread_read_bytes().zip(before).map_or(0, |(after, before)| after - before)
+    }
+
+    fn disable_read_ahead(&self) {
+        let _ = fadvise(&self.file, 0, None, Advice::Random);
+    }
+
     fn read_uncached_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         match self.direct() {
             Some(direct) => read_blocks(&*direct, buf, at),
@@ -173,10 +205,12 @@ impl File for RealFile {
         let file = self.past_the_cache.get_or_init(|| self.reopen_direct()).clone()?;
         Some(file)
     }
+}
 
-    fn as_fd(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.file.as_fd())
-    }
+/// Returns the bytes that this thread has requested from disks, if the kernel counts them.
+fn thread_read_bytes() -> Option<u64> {
+    let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
+    counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse().ok())
 }
 
 /// Reads the blocks that contain these bytes.

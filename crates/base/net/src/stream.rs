@@ -3,10 +3,9 @@
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-use host::File;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
@@ -118,28 +117,6 @@ impl Stream {
             Stream::Tls(duplex) => {
                 let (read, write) = tokio::io::split(duplex);
                 (ReadHalf::Tls(read), WriteHalf::Tls(write))
-            }
-        }
-    }
-
-    /// Sends bytes of a file with `sendfile`. None if the stream or the file does not support it. Zero bytes mean the end of the file.
-    pub fn poll_send_file(
-        &mut self,
-        cx: &mut Context<'_>,
-        file: &dyn File,
-        position: u64,
-        len: usize,
-    ) -> Poll<Option<io::Result<usize>>> {
-        let (Stream::Tcp(tcp), Some(fd)) = (self, file.as_fd()) else { return Poll::Ready(None) };
-        loop {
-            if let Err(error) = ready!(tcp.poll_write_ready(cx)) {
-                return Poll::Ready(Some(Err(error)));
-            }
-            let mut offset = position;
-            let sent = tcp.try_io(Interest::WRITABLE, || Ok(rustix::fs::sendfile(&*tcp, fd, Some(&mut offset), len)?));
-            match sent {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(Some(sent)),
             }
         }
     }

@@ -34,8 +34,8 @@
 //!
 //! # Reading
 //! [`Log::read`] returns whole batches and copies none. New batches come from the tail. For [cold](Log::is_cold) offsets, it returns a
-//! range of a segment file. The broker sends that range with `sendfile` if it is in the page cache. Otherwise it uses large direct reads,
-//! through [`ColdReads`]. While the journal writes, these reads are smaller and take turns with it.
+//! range of a segment file. The broker reads that range through the page cache ([`Pages`]), and verifies it ([`ReadCheck`]).
+//! Only missing pages need disk reads. While the journal writes, these reads are smaller and take turns with it.
 //!
 //! # Removing records
 //! 1. [`Log::delete_records`] or [`LogDir::apply_retention`] determines the new log start offset (`retention`, pure).
@@ -115,11 +115,11 @@ pub use log::{
     ReadRequest, Repair, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ColdReads, ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport, Restart, lock,
+    ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport, Restart, lock,
     overhead_bytes, recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};
 pub use producers::Origin;
 pub use retention::{DeletionRefusal, RetentionRules};
-pub use segment::BatchChecker;
+pub use segment::{BatchChecker, Pages};
 pub use throttle::Throttle;

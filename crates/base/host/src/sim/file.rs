@@ -293,6 +293,19 @@ impl File for SimFile {
         Ok(len)
     }
 
+    /// The last position selects the answer, so that simulations meet all three.
+    fn read_cached_at(&self, buf: &mut [u8], at: u64) -> Option<bool> {
+        match (at + buf.len() as u64) % 7 {
+            0 => None,
+            1 => Some(false),
+            _ => Some(self.read_exact_at(buf, at).is_ok()),
+        }
+    }
+
+    fn prefetch(&self, _range: Range<u64>) -> bool {
+        true
+    }
+
     fn write_all_at(&self, buf: &[u8], at: u64) -> io::Result<()> {
         self.check_writable()?;
         self.check_aligned(at, buf.len(), buf.as_ptr() as usize)?;

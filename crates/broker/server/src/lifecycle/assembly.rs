@@ -165,9 +165,8 @@ impl Assembly<'_> {
         });
         let security = Security::new(&node, certificates, logins, audit);
         let producers = ProducerMemory::new(Arc::clone(&security.client_state.producer_ids));
-        let bypass_page_cache = false;
         Broker {
-            log_dirs: Arc::new(LogDirs { directories, producers, bypass_page_cache }),
+            log_dirs: Arc::new(LogDirs { directories, producers }),
             membership: Arc::new(Membership::new(incarnation)),
             partitions: Partitions::new(&node, &security.client_state),
             coordinators: Coordinators::new(&node, &security.client_state),

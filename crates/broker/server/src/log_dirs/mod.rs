@@ -27,6 +27,4 @@ use producer_memory::ProducerMemory;
 pub(crate) struct LogDirs {
     pub(crate) directories: Arc<Directories>,
     pub(crate) producers: ProducerMemory,
-    /// Whether segment files are written, and therefore read, with direct I/O.
-    pub(crate) bypass_page_cache: bool,
 }

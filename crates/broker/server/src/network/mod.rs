@@ -6,15 +6,14 @@
 pub(crate) mod connection_limits;
 
 mod admission;
-mod cold;
 mod connection;
 mod connection_state;
+mod file_slice;
 mod frame_error;
 mod gate;
 mod handshake;
 mod limits;
 mod listener;
-mod loading;
 mod login;
 mod outbox;
 mod pool;
@@ -23,14 +22,14 @@ mod response;
 mod service;
 mod shedding;
 mod timing;
-mod warm;
 
 pub use admission::{ConnectionLimits, ListenerLimits, Role};
+pub use file_slice::{FileSlice, ReadObserver};
 pub use gate::Gate;
 pub use handshake::ListenerTls;
 pub use limits::Limits;
 pub use listener::{Bounds, Network};
-pub use response::{FileSlice, Notes, Piece, ReadObserver, Response};
+pub use response::{Notes, Piece, Response};
 pub use service::{
     CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Shortage, Software, Started,
 };

@@ -1,45 +1,13 @@
 //! Responses: bytes in memory and slices of files.
 
-use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use host::File;
 use protocol::Part;
-use storage::ColdReads;
 
-/// Bytes of a file that are sent unchanged.
-#[derive(Clone)]
-pub struct FileSlice {
-    /// Keeps the file open until the slice is sent, even if the file is deleted in the meantime.
-    pub file: Arc<dyn File>,
-    /// The start of the slice in the file, in bytes.
-    pub position: u64,
-    /// The size in bytes.
-    pub len: usize,
-    /// The scheduler for direct reads. None if the file is read through the page cache.
-    pub cold_reads: Option<Arc<ColdReads>>,
-    /// Receives a report about where the bytes were read from.
-    pub observer: Option<Arc<dyn ReadObserver>>,
-}
-
-/// Receives reports about where the bytes of a file slice were read from.
-pub trait ReadObserver: Send + Sync {
-    /// Reports bytes that were in the page cache.
-    fn was_in_page_cache(&self, bytes: usize);
-    /// Reports bytes that were read from disk, and the time that it took.
-    fn was_on_disk(&self, bytes: usize, waited: Duration);
-    /// Reports a read error.
-    fn was_unreadable(&self, error: &io::Error);
-}
-
-impl fmt::Debug for FileSlice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "FileSlice({} bytes at {})", self.len, self.position)
-    }
-}
+use super::FileSlice;
 
 /// A piece of a response.
 #[derive(Clone, Debug)]
@@ -55,7 +23,7 @@ impl Piece {
     pub fn len(&self) -> usize {
         match self {
             Piece::Bytes(bytes) => bytes.len(),
-            Piece::File(slice) => slice.len,
+            Piece::File(slice) => slice.len(),
         }
     }
 
@@ -130,6 +98,16 @@ impl Response {
     pub(crate) fn without_length(&self) -> Bytes {
         let frame = self.joined();
         frame.slice(size_of::<i32>().min(frame.len())..)
+    }
+
+    /// Returns the header and the body, with the slices of files.
+    pub(crate) async fn load(mut self) -> io::Result<Bytes> {
+        for piece in &mut self.pieces {
+            if let Piece::File(slice) = piece {
+                *piece = Piece::Bytes(slice.load().await?);
+            }
+        }
+        Ok(self.without_length())
     }
 
     /// Returns the size of the pieces that are in memory, in bytes.

@@ -27,8 +27,6 @@ pub(crate) struct MemoryShares {
     pub(crate) result_bytes: usize,
     /// Responses that clients have not read yet.
     pub(crate) response_bytes: usize,
-    /// Old records that are read from disk for clients.
-    pub(crate) cold_read_bytes: usize,
     /// Chunks from the tier. Its manifests and its indexes each get a further quarter of this.
     pub(crate) tier_bytes: usize,
     /// The keys of a log during compaction.
@@ -52,7 +50,6 @@ impl MemoryShares {
             request_bytes: share(8, 8, 256),
             result_bytes: share(16, 8, 256),
             response_bytes: share(8, 8, 256),
-            cold_read_bytes: share(16, 4, 64),
             tier_bytes: share(16, 8, 512),
             compaction_bytes: share(16, 4, 4096),
             registry_bytes: share(32, 4, 512),
@@ -95,14 +92,12 @@ mod tests {
                 request_bytes,
                 result_bytes,
                 response_bytes,
-                cold_read_bytes,
                 tier_bytes,
                 compaction_bytes,
                 registry_bytes,
                 connections: _,
             } = MemoryShares::of(memory * MIB);
-            let parts =
-                [journal_queue_bytes, request_bytes, result_bytes, response_bytes, cold_read_bytes, compaction_bytes];
+            let parts = [journal_queue_bytes, request_bytes, result_bytes, response_bytes, compaction_bytes];
             let sum = tail_bytes + parts.iter().sum::<usize>() as u64;
             assert!(sum <= memory * MIB * 5 / 8, "{memory} MiB: {sum}");
             assert!(journal_bytes >= request_bytes as u64 + 2 * MIB, "{memory} MiB: each request fits the journal");

@@ -12,6 +12,7 @@ mod http;
 mod layers;
 mod members;
 mod membership;
+mod old_records;
 mod simulated_network;
 mod support;
 mod topic_apis;

@@ -54,9 +54,9 @@ impl Log {
 
     /// Like [`read_below`](Log::read_below), without erased records. Ends before a batch that it cannot filter.
     pub(super) fn read_visible(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
-        let Some(hidden) = self.hidden() else { return self.read_below(request, limit) };
+        let Some(hidden) = self.hidden() else { return self.read_intact(request, limit) };
         let request = ReadRequest { max_bytes: request.max_bytes.min(RUN_BYTES), ..*request };
-        let Some(run) = self.load(self.read_below(&request, limit)?)? else { return Ok(SliceData::Empty) };
+        let Some(run) = self.load(self.read_intact(&request, limit)?)? else { return Ok(SliceData::Empty) };
         let mut batches = remaining(&run, |batch| self.erase_stored(&hidden.partitions[&self.id.partition], batch));
         let first = batches.next().transpose().map_err(|fault| self.damage_at(request.offset, fault))?;
         Ok(SliceData::Memory(first.into_iter().chain(batches.map_while(Result::ok)).collect()))

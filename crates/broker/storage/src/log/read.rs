@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol::records::Batches;
 
 use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use crate::files::leader_epochs::LeaderEpochs;
-use crate::segment::{BatchChecker, Segment, SegmentRange};
+use crate::segment::{BatchChecker, Pages, Segment, SegmentError, SegmentRange};
 use crate::tail::Tail;
 use crate::{ReadError, StorageError};
 
@@ -106,6 +107,37 @@ impl Log {
         }
     }
 
+    /// Like [`read_below`](Log::read_below). Where a reader [has failed](Pages::doubt), the result ends before the first damaged batch, and
+    /// a read of that batch fails.
+    pub(super) fn read_intact(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+        match self.read_below(request, limit)? {
+            SliceData::File { pages, position, len, .. } if pages.is_doubted(&(position..position + len as u64)) => {
+                let request = ReadRequest { max_bytes: len.min(RUN_BYTES), ..*request };
+                let max_bytes = self.in_segments(|| self.intact_bytes(self.read_below(&request, limit)?))?;
+                self.read_below(&ReadRequest { max_bytes, ..request }, limit)
+            }
+            data => Ok(data),
+        }
+    }
+
+    /// Returns the size of the batches before the first damaged one. Fails if there are none.
+    fn intact_bytes(&self, data: SliceData) -> Result<usize, StorageError> {
+        let SliceData::File { pages, mut check, position, len, .. } = data else { return Ok(data.len()) };
+        let read = pages.read(position..position + len as u64).inspect_err(|_| check.suspect());
+        let run = read.map_err(|source| StorageError::io(self.dir(), source))?;
+        let mut end = position;
+        let checked = Batches::new(&run).try_for_each(|batch| {
+            let (_, bytes) = batch?;
+            check.feed(bytes).map(|()| end += bytes.len() as u64)
+        });
+        pages.trust(&(position..end));
+        let checked = checked.map_err(|fault| pages.segment.corrupt(end, fault));
+        match checked.inspect_err(|error| pages.evict_damaged(error)) {
+            Err(error) if end == position => Err(error.into()),
+            _ => Ok((end - position) as usize),
+        }
+    }
+
     /// Continues in the tail if the segments end with a gap from compaction.
     fn read_across_gap(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         loop {
@@ -129,14 +161,14 @@ impl Log {
     fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<Option<SliceData>, StorageError> {
         let mut segment = self.segment_holding(request.offset);
         while let Some(current) = segment {
-            let range = current.range(request.offset, request.max_bytes, request.min_one_batch, limit);
-            if let Some(range) = range.inspect_err(|error| self.suspect_after(error, &current))? {
+            let found = self.find_range(&current, request, limit);
+            if let Some((range, pages)) = found.inspect_err(|error| self.suspect_after(error, &current))? {
                 let SegmentRange { position, len, base_offset, end_offset } = range;
                 let offsets = base_offset..end_offset;
                 let is_unlisted = current.findings().is_some_and(|found| found.has_unlisted_epochs);
                 let epochs = if is_unlisted { LeaderEpochs::default() } else { self.expected_epochs(&offsets) };
                 let check = self.context.suspects.watch(self, &current, BatchChecker::new(len, offsets, epochs));
-                let (file, cold_reads) = (current.log_file()?, Arc::clone(&self.context.cold_reads));
+                let file = Arc::clone(&pages.file);
                 let may_have_empty_batches = current.has_empty_batches();
                 return Ok(Some(SliceData::File {
                     file,
@@ -145,7 +177,7 @@ impl Log {
                     base_offset,
                     end_offset,
                     may_have_empty_batches,
-                    cold_reads,
+                    pages,
                     check,
                 }));
             }
@@ -159,6 +191,19 @@ impl Log {
             segment.iter().try_for_each(|next| next.check_start())?;
         }
         Ok(None)
+    }
+
+    fn find_range(
+        &self,
+        segment: &Arc<Segment>,
+        request: &ReadRequest,
+        limit: i64,
+    ) -> Result<Option<(SegmentRange, Pages)>, SegmentError> {
+        let cold_reads = Arc::clone(&self.context.cold_reads);
+        let pages = Pages { segment: Arc::clone(segment), file: segment.log_file()?, cold_reads };
+        pages.load_unchecked(request.offset, request.max_bytes);
+        let range = segment.range(request.offset, request.max_bytes, request.min_one_batch, limit);
+        Ok(range.inspect_err(|error| pages.evict_damaged(error))?.map(|range| (range, pages)))
     }
 
     /// It is below the log start offset until retention has removed the expired segments.
@@ -231,15 +276,22 @@ impl Log {
         match data {
             SliceData::Empty => Ok(None),
             SliceData::Memory(batches) => Ok(Some(batches.concat().into())),
-            SliceData::File { file, position, len, base_offset, mut check, .. } => {
-                let mut bytes = vec![0; len];
-                let read = match load {
-                    Load::VerifiedOnDisk => file.read_exact_uncached_at(&mut bytes, position),
-                    Load::Verified | Load::Unverified => file.read_exact_at(&mut bytes, position),
+            SliceData::File { file, pages, position, len, base_offset, mut check, .. } => {
+                let positions = position..position + len as u64;
+                let read = if load == Load::VerifiedOnDisk {
+                    let mut bytes = vec![0; len];
+                    file.read_exact_uncached_at(&mut bytes, position).map(|()| bytes)
+                } else {
+                    pages.read(positions.clone())
                 };
-                read.inspect_err(|_| check.suspect()).map_err(|source| StorageError::io(self.dir(), source))?;
-                if load != Load::Unverified {
-                    check.feed(&bytes).map_err(|fault| self.damage_at(base_offset, fault))?;
+                let bytes =
+                    read.inspect_err(|_| check.suspect()).map_err(|source| StorageError::io(self.dir(), source))?;
+                pages.consume(&positions);
+                if load != Load::Unverified
+                    && let Err(fault) = check.feed(&bytes)
+                {
+                    pages.doubt(positions);
+                    return Err(self.damage_at(base_offset, fault));
                 }
                 Ok(Some(bytes.into()))
             }

@@ -7,7 +7,7 @@ use host::File;
 use protocol::records::BatchHeader;
 
 use super::{Origin, Position};
-use crate::log_dir::ColdReads;
+use crate::segment::Pages;
 
 /// Parameters of an append.
 #[derive(Clone, Copy, Debug)]
@@ -113,8 +113,8 @@ pub enum SliceData {
         end_offset: i64,
         /// `false` if each batch has records.
         may_have_empty_batches: bool,
-        /// For reads that bypass the page cache, so that they do not slow down producers.
-        cold_reads: Arc<ColdReads>,
+        /// For reads that must not slow down producers.
+        pages: Pages,
         /// All bytes of the range must pass this check before a reader gets the last one.
         check: Box<crate::ReadCheck>,
     },

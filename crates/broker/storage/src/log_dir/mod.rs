@@ -50,7 +50,7 @@ use host::FileLock;
 use host::threads::{JoinHandle, Mutex, RwLock};
 
 pub use close::recover;
-pub use cold_reads::ColdReads;
+pub(crate) use cold_reads::ColdReads;
 pub(crate) use context::Context;
 pub use erasures::ErasedTopic;
 pub use open::{LOCK_FILE, lock};

@@ -15,6 +15,8 @@ mod markers;
 mod neighbors;
 mod open;
 mod ordered;
+mod pages;
+mod ranges;
 mod read;
 mod recover;
 mod repair;
@@ -38,6 +40,7 @@ pub(crate) use file_state::FileState;
 pub(crate) use holes::{Findings, Hole, HoleScan};
 pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::{MISPLACED, check_count, check_within};
+pub use pages::Pages;
 pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};
@@ -50,7 +53,7 @@ use crate::files::transaction_proof::LastBatch;
 use crate::files::{Stamp, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
-use ordered::Unchecked;
+use ranges::Ranges;
 use resume::ResumePositions;
 
 /// The directory of a partition, which contains the segments of its log.
@@ -155,6 +158,8 @@ pub struct Segment {
     resume: ResumePositions,
     /// Held while the index files are written.
     flushing: Mutex<()>,
+    /// Whether the kernel has been allowed to read ahead. Held while it is allowed.
+    streamed: Mutex<bool>,
 }
 
 struct State {
@@ -174,7 +179,12 @@ struct State {
     /// `None` if not known yet.
     open_at_start: Option<OpenTransactions>,
     log_file: Option<Arc<dyn File>>,
-    unchecked: Unchecked,
+    /// The batches whose headers this process has neither written nor checked.
+    unchecked: Ranges,
+    /// The batches of failed reads. The next read verifies them before its response begins.
+    doubted: Ranges,
+    /// The bytes that came from the disk, and that no reader has received since.
+    loaded: Ranges,
     /// Whether a batch outside of `unchecked` has no records.
     has_empty_batches: bool,
     findings: Option<Arc<Findings>>,
@@ -194,7 +204,9 @@ impl State {
             last_batch: None,
             open_at_start: None,
             log_file: None,
-            unchecked: Unchecked::below(size),
+            unchecked: Ranges::below(size),
+            doubted: Ranges::default(),
+            loaded: Ranges::default(),
             has_empty_batches: false,
             findings: None,
         }
@@ -266,8 +278,18 @@ impl Segment {
 
     fn with(partition_dir: Arc<PartitionDir>, base_offset: i64, created_ms: i64, state: State) -> Segment {
         let (file_state, state) = (RwLock::default(), RwLock::new(state));
-        let (resume, flushing) = (ResumePositions::default(), Mutex::new(()));
-        Segment { partition_dir, base_offset, created_ms, writable: true, file_state, state, resume, flushing }
+        let (resume, flushing, streamed) = (ResumePositions::default(), Mutex::new(()), Mutex::new(false));
+        Segment {
+            partition_dir,
+            base_offset,
+            created_ms,
+            writable: true,
+            file_state,
+            state,
+            resume,
+            flushing,
+            streamed,
+        }
     }
 
     /// Returns the offset in the file names. The first record has this offset or a later one.
@@ -303,6 +325,8 @@ impl Segment {
         let mode = if self.writable { OpenMode::Existing } else { OpenMode::Read };
         let opened = self.open_file(names::LOG, mode);
         let file = opened.map_err(|source| self.io_error(names::LOG, source))?;
+        // The read-ahead of the kernel would take no turns with the flushes.
+        file.disable_read_ahead();
         Ok(self.state.write().log_file.get_or_insert(file).clone())
     }
 

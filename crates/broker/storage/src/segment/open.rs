@@ -9,7 +9,7 @@ use protocol::records::BatchError;
 use super::aborted::TransactionIndex;
 use super::index::{Entry, SparseIndex, entry_count, entry_in_file};
 use super::neighbors::check_count;
-use super::ordered::Unchecked;
+use super::ranges::Ranges;
 use super::scan::Headers;
 use super::{PartitionDir, Segment, SegmentError, State};
 use crate::files::names;
@@ -55,7 +55,7 @@ impl Segment {
         let offsets = segment.load_index(names::OFFSET_INDEX, |entry: &OffsetEntry| u64::from(entry.position) < len)?;
         let times = segment.load_index(names::TIME_INDEX, |entry: &TimeEntry| entry.timestamp >= 0)?;
         segment.set_indexes(offsets, times)?;
-        segment.state.write().unchecked = Unchecked::below(len);
+        segment.state.write().unchecked = Ranges::below(len);
         let read = segment.read_with_any_index(len, index_interval_bytes);
         let is_flipped = known_end.is_some_and(|end| end.abs_diff(segment.next_offset()).is_power_of_two());
         let is_damaged = if read.is_ok() { is_flipped } else { matches!(read, Err(SegmentError::Corrupt { .. })) };

@@ -1,16 +1,11 @@
 //! Checks the offsets of batches for readers. The CRC of a batch does not cover its offset, so a consumer cannot notice such damage.
 
-use std::ops::Range;
-
 use protocol::records::{BatchError, BatchHeader};
 
 use super::neighbors::check_within;
 use super::scan::Headers;
 use super::{Segment, SegmentError};
 use crate::files::offset_index::OffsetEntry;
-
-/// A segment remembers at most this many ranges.
-const RANGES_MAX: usize = 64;
 
 /// Iterates over the headers between two batch boundaries. Fails at a batch whose offsets or length contradict its neighbors.
 pub(super) struct Ordered<'a> {
@@ -92,47 +87,5 @@ impl<'a> Ordered<'a> {
         let is_last = self.position() == self.end && self.end < size;
         let next = if is_last { self.segment.header_at(self.end)?.ok() } else { self.headers.peek()? };
         Ok(next.map_or(i64::MAX, |next| next.base_offset))
-    }
-}
-
-/// The positions in a log file whose batches this process has not written, verified or read yet. The ranges ascend.
-#[derive(Debug, Default)]
-pub(super) struct Unchecked(Box<[Range<u64>]>);
-
-impl Unchecked {
-    pub(super) fn below(end: u64) -> Unchecked {
-        Unchecked((end > 0).then_some(0..end).into_iter().collect())
-    }
-
-    pub(super) fn overlaps(&self, positions: &Range<u64>) -> bool {
-        self.0.iter().any(|range| range.start < positions.end && positions.start < range.end)
-    }
-
-    /// Removes positions, unless that leaves too many ranges.
-    pub(super) fn remove(&mut self, checked: &Range<u64>) {
-        let rest =
-            |range: &Range<u64>| [range.start..range.end.min(checked.start), range.start.max(checked.end)..range.end];
-        let ranges: Box<[_]> = self.0.iter().flat_map(rest).filter(|range| !range.is_empty()).collect();
-        if ranges.len() <= RANGES_MAX && !checked.is_empty() {
-            self.0 = ranges;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_range_needs_a_check_until_all_its_parts_are_checked() {
-        let mut unchecked = Unchecked::below(100);
-        unchecked.remove(&(20..40));
-        unchecked.remove(&(90..120));
-        assert_eq!(
-            [20..40, 19..40, 20..41, 90..200].map(|range| unchecked.overlaps(&range)),
-            [false, true, true, false]
-        );
-        unchecked.remove(&(0..90));
-        assert!(!unchecked.overlaps(&(0..200)));
     }
 }

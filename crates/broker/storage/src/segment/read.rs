@@ -166,7 +166,7 @@ impl Segment {
     }
 
     /// Returns position and base offset of the first batch that ends at or after `offset`.
-    fn begin(&self, offset: i64, end_position: u64) -> Result<Option<(u64, i64)>, SegmentError> {
+    pub(super) fn begin(&self, offset: i64, end_position: u64) -> Result<Option<(u64, i64)>, SegmentError> {
         if let Some(position) = self.resume.get(offset)
             && position < end_position
         {

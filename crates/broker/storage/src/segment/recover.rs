@@ -9,7 +9,7 @@ use protocol::records::{BatchError, BatchHeader, verify};
 
 use super::index::{Entry, SparseIndex};
 use super::neighbors::{MISPLACED, Neighbors, check_count, check_within};
-use super::ordered::Unchecked;
+use super::ranges::Ranges;
 use super::scan::{Headers, Verified};
 use super::{Located, PartitionDir, Segment, SegmentError, State};
 use crate::files::offset_index::{self, OffsetEntry};
@@ -101,11 +101,11 @@ impl Segment {
         if segment.size() < len {
             evict_pages_from(&*segment.log_file()?, segment.size());
         }
-        segment.state.write().unchecked = Unchecked::below(segment.size());
+        segment.state.write().unchecked = Ranges::below(segment.size());
         let on_disk = OnDisk { previous_epoch: trusted.ok().flatten().or(on_disk.previous_epoch), ..on_disk };
         let recovery = segment.verify_rest(len, on_disk, index_interval_bytes, verified)?;
         if recovery.damaged_batches > 0 {
-            segment.state.write().unchecked = Unchecked::below(segment.size());
+            segment.state.write().unchecked = Ranges::below(segment.size());
         }
         // The caller finds the aborted transactions in the verified batches, but a damaged one may be a marker.
         segment.open_transaction_index(if recovery.damaged_batches == 0 { trusted_below } else { i64::MAX })?;

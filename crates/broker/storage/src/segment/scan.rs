@@ -38,7 +38,7 @@ struct Window<'a> {
 impl<'a> Window<'a> {
     fn new(segment: &'a Segment, end: u64, read_bytes: usize) -> Result<Window<'a>, SegmentError> {
         let file = segment.log_file()?;
-        Ok(Window { segment, file, start: 0, bytes: Vec::new(), read_bytes, bypasses_cache: true, end })
+        Ok(Window { segment, file, start: 0, bytes: Vec::new(), read_bytes, bypasses_cache: false, end })
     }
 
     /// Returns `len` bytes at a position, or fewer at the end.
@@ -49,6 +49,10 @@ impl<'a> Window<'a> {
         if position < held.start || position + len as u64 > held.end {
             let want = (len.max(self.read_bytes) as u64).min(left) as usize;
             self.bytes.resize(want, 0);
+            let is_search = self.read_bytes < BATCHES_BYTES;
+            if is_search && want > 0 && !self.file.is_cached(position + want as u64 - 1) {
+                self.segment.note_loaded(position..position + want as u64);
+            }
             let read = match self.bypasses_cache {
                 true => self.file.read_exact_uncached_at(&mut self.bytes, position),
                 false => self.file.read_exact_at(&mut self.bytes, position),
@@ -119,13 +123,14 @@ pub(super) struct Verified<'a> {
 
 impl<'a> Verified<'a> {
     pub(super) fn new(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
-        let window = Window { bypasses_cache: false, ..Window::new(segment, end, BATCHES_BYTES)? };
+        let window = Window::new(segment, end, BATCHES_BYTES)?;
         Ok(Verified { window, position, has_repaired: false })
     }
 
     /// Does the same, and bypasses the page cache.
     pub(super) fn uncached(segment: &'a Segment, position: u64, end: u64) -> Result<Verified<'a>, SegmentError> {
-        Ok(Verified { window: Window::new(segment, end, BATCHES_BYTES)?, position, has_repaired: false })
+        let window = Window { bypasses_cache: true, ..Window::new(segment, end, BATCHES_BYTES)? };
+        Ok(Verified { window, position, has_repaired: false })
     }
 
     /// Like [`next`](Verified::next), but reads a large batch only if another one follows. A damaged length then costs no memory.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host::File;
 use host::sim::{Hold, ManualClock, SimDisk};
-use storage::{ColdReads, Log, LogConfig, LogDir, LogDirOptions, ReadLimit, ReadRequest, SliceData};
+use storage::{Log, LogConfig, LogDir, LogDirOptions, Pages, ReadLimit, ReadRequest, SliceData};
 
 use crate::support::*;
 
@@ -18,7 +18,7 @@ const OLD_BATCH_BYTES: usize = 50_000;
 struct TestDirectory {
     disk: SimDisk,
     clock: Arc<ManualClock>,
-    _dir: Arc<LogDir>,
+    dir: Arc<LogDir>,
     old: Arc<Log>,
     new: Arc<Log>,
 }
@@ -28,7 +28,7 @@ struct OldData {
     file: Arc<dyn File>,
     position: u64,
     len: usize,
-    cold_reads: Arc<ColdReads>,
+    pages: Pages,
 }
 
 impl TestDirectory {
@@ -50,15 +50,15 @@ impl TestDirectory {
         let (old, new) = (log("old"), log("new"));
         // The last journal write must be long ago.
         clock.advance(Duration::from_secs(10));
-        TestDirectory { disk, clock, _dir: dir, old, new }
+        TestDirectory { disk, clock, dir, old, new }
     }
 
     fn old_data(&self) -> OldData {
         let (max_bytes, up_to) = (OLD_BATCH_BYTES * 100, ReadLimit::HighWatermark);
         let request = ReadRequest { offset: 0, max_bytes, min_one_batch: true, up_to };
         let data = self.old.read(request).expect("it exists").data;
-        let SliceData::File { file, position, len, cold_reads, .. } = data else { panic!("it is in memory") };
-        OldData { file, position, len, cold_reads }
+        let SliceData::File { file, position, len, pages, .. } = data else { panic!("it is in memory") };
+        OldData { file, position, len, pages }
     }
 
     /// Appends a batch while journal writes are blocked.
@@ -71,18 +71,11 @@ impl TestDirectory {
 }
 
 impl OldData {
-    /// Reads all data. Returns it with the size of each read.
-    fn read(&self) -> (Vec<u8>, Vec<usize>) {
-        let (mut bytes, mut steps) = (vec![0; self.len], Vec::new());
-        let mut filled = 0;
-        while filled < self.len {
-            let at = self.position + filled as u64;
-            let read = self.cold_reads.read_at(&*self.file, &mut bytes[filled..], at).expect("it exists");
-            assert!(read > 0);
-            steps.push(read);
-            filled += read;
-        }
-        (bytes, steps)
+    /// Reads all data in pieces, of which the simulated page cache lacks some.
+    fn read(&self) -> Vec<u8> {
+        let end = self.position + self.len as u64;
+        let read = |at: u64| self.pages.read(at..end.min(at + 10_000)).expect("it exists");
+        (self.position..end).step_by(10_000).flat_map(read).collect()
     }
 
     fn expected(&self) -> Vec<u8> {
@@ -94,14 +87,26 @@ impl OldData {
 }
 
 #[sim::test]
-fn without_producers_all_data_is_returned_by_one_read() {
+fn bytes_from_the_disk_count_only_for_their_first_reader() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
-    assert_eq!(old.read(), (old.expected(), vec![old.len]));
+    assert!(old.read() == old.expected());
+    let all = 0..old.len as u64;
+    assert!(old.pages.consume(&all) > 0);
+    assert_eq!(old.pages.consume(&all), 0);
 }
 
 #[sim::test]
-fn while_the_journal_is_slow_data_is_read_in_small_pieces() {
+fn a_failed_read_of_intact_batches_changes_no_later_read() {
+    let directory = TestDirectory::start();
+    let old = directory.old_data();
+    old.pages.doubt(0..old.len as u64);
+    assert_eq!(directory.old_data().len, old.len);
+    assert!(directory.dir.next_suspect().is_none());
+}
+
+#[sim::test]
+fn reads_finish_while_the_journal_is_slow() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
     for _ in 0..3 {
@@ -110,10 +115,7 @@ fn while_the_journal_is_slow_data_is_read_in_small_pieces() {
         drop(hold);
         position.wait().expect("the disk works");
     }
-    let (bytes, steps) = old.read();
-    assert!(bytes == old.expected());
-    let (last, others) = steps.split_last().expect("it is not empty");
-    assert!(others.iter().all(|step| *step == 128 * 1024) && *last <= 128 * 1024, "{steps:?}");
+    assert!(old.read() == old.expected());
 }
 
 #[sim::test]
@@ -123,8 +125,7 @@ fn reads_do_not_wait_for_a_blocked_journal() {
     let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
     appended.position.wait().expect("the disk works");
     let (position, hold) = directory.append_slowly();
-    let (bytes, steps) = old.read();
-    assert!(bytes == old.expected() && steps.len() > 1);
+    assert!(old.read() == old.expected());
     assert_eq!(position.outcome().map(|outcome| outcome.is_ok()), None);
     drop(hold);
     position.wait().expect("the disk works");
@@ -136,7 +137,7 @@ fn several_readers_make_progress_while_records_are_appended() {
     let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
     appended.position.wait().expect("the disk works");
     let expected = directory.old_data().expected();
-    let start = |old: OldData| host::threads::spawn("reader", move || old.read().0).expect("a thread");
+    let start = |old: OldData| host::threads::spawn("reader", move || old.read()).expect("a thread");
     for reader in [(); 4].map(|()| start(directory.old_data())) {
         assert!(reader.join().expect("no read failed") == expected);
     }

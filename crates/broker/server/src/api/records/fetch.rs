@@ -2,9 +2,9 @@
 //!
 //! 1. The fetch session determines the partitions, and skips those that are idle. Without a session, the broker skips the idle
 //!    partitions of the connection. A consumer reads the others up to the high watermark.
-//! 2. New records come from the tail. Older records come from segment files. `sendfile` sends them if they are in the page cache.
-//! 3. Otherwise `network::cold` reads them with large direct reads, ahead of the socket. While the journal writes, these reads are smaller
-//!    and take turns with it.
+//! 2. New records come from the tail. Older records come from segment files, through the page cache.
+//! 3. `network::file_slice` reads and verifies them while the response is sent. Damage ends the connection. The next fetch then gets the
+//!    records before the damage.
 //! 4. If there are fewer bytes than the client requested, the request waits (`delayed`). New records only add to its sum of bytes. When
 //!    there are enough, the broker reads the partitions again, except for those that are still idle.
 //! 5. Records below the local start come from the tier (`tiered`).
@@ -496,9 +496,8 @@ impl Fetch {
         for ((target, read), changed) in self.targets.iter().zip(reading.partitions).zip(changed) {
             let observer = self.note(target, &read, reader.as_ref());
             if changed {
-                let file_options = FileOptions { bypass_page_cache: self.broker.log_dirs.bypass_page_cache, observer };
                 let data = match read {
-                    Ok(read) => partition_data(target.key.1, read, file_options, &mut files),
+                    Ok(read) => partition_data(target.key.1, read, observer, &mut files),
                     Err(error) => refused(target, error),
                 };
                 match &mut self.plan.sessionless {
@@ -768,16 +767,10 @@ impl ReadObserver for SentSlice {
     }
 }
 
-/// The options for sending a slice of a file.
-struct FileOptions {
-    bypass_page_cache: bool,
-    observer: Option<Arc<dyn ReadObserver>>,
-}
-
 fn partition_data(
     partition_index: i32,
     read: Read,
-    file_options: FileOptions,
+    observer: Option<Arc<dyn ReadObserver>>,
     files: &mut Vec<FileSlice>,
 ) -> PartitionData {
     let Read { slice, aborted, diverging, preferred_replica, .. } = read;
@@ -789,7 +782,7 @@ fn partition_data(
         diverging_epoch: diverging.unwrap_or_default(),
         aborted_transactions: aborted,
         preferred_read_replica: preferred_replica.unwrap_or(-1),
-        records: records(slice.data, file_options, files),
+        records: records(slice.data, observer, files),
         ..Default::default()
     }
 }
@@ -817,15 +810,13 @@ fn is_unknown(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)
 }
 
-fn records(data: SliceData, file_options: FileOptions, files: &mut Vec<FileSlice>) -> Records {
+fn records(data: SliceData, observer: Option<Arc<dyn ReadObserver>>, files: &mut Vec<FileSlice>) -> Records {
     match data {
         SliceData::Empty => Records::Bytes(bytes::Bytes::new()),
         SliceData::Memory(batches) => Records::Chunks(batches),
-        SliceData::File { file, position, len, cold_reads, .. } => {
+        SliceData::File { pages, position, len, check, .. } => {
             let id = u32::try_from(files.len()).unwrap_or(u32::MAX);
-            let FileOptions { bypass_page_cache, observer } = file_options;
-            let cold_reads = bypass_page_cache.then_some(cold_reads);
-            files.push(FileSlice { file, position, len, cold_reads, observer });
+            files.push(FileSlice::new(pages, position..position + len as u64, check, observer));
             Records::External { len, id }
         }
     }

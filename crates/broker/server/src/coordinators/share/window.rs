@@ -1,4 +1,4 @@
-//! Consecutive batches of a log in memory. The leader needs their headers to choose records, so it cannot use `sendfile`.
+//! Consecutive batches of a log in memory. The leader needs their headers to choose records.
 //!
 //! A fetch usually needs only a part of a window. The following fetches of the group use the rest, and the disk sees large reads.
 
@@ -14,7 +14,6 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::keys;
 use crate::Broker;
-use crate::network::FileSlice;
 use crate::partitions::tier::TierReader;
 use crate::partitions::{Partition, PartitionRead};
 
@@ -65,7 +64,7 @@ impl Window {
         }
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
         let is_from_file = tiered.is_some() || matches!(slice.data, SliceData::File { .. });
-        let pieces = load(broker, &partition.log, slice.data).await?;
+        let pieces = load(&partition.log, slice.data).await;
         if is_from_file {
             // A truncation by the next leader can also overtake the load of the bytes.
             partition.check_readable()?;
@@ -82,7 +81,7 @@ impl Window {
             is_from_file,
             erased,
         };
-        for piece in &pieces {
+        for piece in &pieces? {
             for batch in Batches::new(piece) {
                 let (header, bytes) = batch.map_err(|_| ErrorCode::CorruptMessage)?;
                 window.push(header, piece.slice_ref(bytes), &aborted)?;
@@ -193,16 +192,14 @@ async fn locate(broker: &Broker, partition: &Arc<Partition>, request: ReadReques
     quorum::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)?
 }
 
-async fn load(broker: &Broker, log: &Log, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> {
+async fn load(log: &Arc<Log>, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> {
     match data {
         SliceData::Empty => Ok(Vec::new()),
         SliceData::Memory(batches) => Ok(batches),
-        SliceData::File { file, position, len, cold_reads, .. } => {
-            let cold_reads = broker.log_dirs.bypass_page_cache.then_some(cold_reads);
-            let loaded = FileSlice { file, position, len, cold_reads, observer: None }.load().await;
-            let bytes =
-                loaded.inspect_err(|error| log.note_unreadable(error)).map_err(|_| ErrorCode::KafkaStorageError)?;
-            Ok(vec![bytes])
+        SliceData::File { .. } => {
+            let log = Arc::clone(log);
+            let load = move || log.load(data).map(Vec::from_iter).map_err(|error| error.code());
+            quorum::spawn_blocking(load).await.map_err(|_| ErrorCode::UnknownServerError)?
         }
     }
 }

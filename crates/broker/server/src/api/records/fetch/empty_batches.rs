@@ -87,13 +87,13 @@ pub(super) fn filter(
     let mut searched_bytes = 0;
     loop {
         let data = std::mem::replace(&mut read.slice.data, SliceData::Empty);
-        let run = partition.log.load(data).map_err(|_| ErrorCode::KafkaStorageError)?.unwrap_or_default();
+        let run = partition.log.load(data);
         // A truncation by the next leader can also overtake the load of the bytes.
         partition.check_readable()?;
+        let run = run.map_err(|error| error.code())?.unwrap_or_default();
         let mut batches = Vec::from_iter(Batches::new(&run).map_while(Result::ok));
         let Some(&last) = batches.last() else { return Ok((read, 0)) };
-        // A damaged record count must reach the consumer, which then reports the checksum.
-        batches.retain(|(header, batch)| header.records_count != 0 || verify(batch).is_err());
+        batches.retain(|(header, _)| header.records_count != 0);
         batches.retain(|(header, batch)| version != KAFKA_GO_VERSION || !is_empty_from(request.offset, header, batch));
         let has_records = !batches.is_empty();
         if !has_records {
