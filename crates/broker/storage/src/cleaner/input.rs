@@ -171,6 +171,7 @@ impl<'a> Window<'a> {
         }
         let left = usize::try_from(self.end - self.next).unwrap_or(usize::MAX);
         let read = left.min(self.buffer.len() - kept);
+        self.file.stream(self.next..self.next + read as u64);
         self.file.read_exact_at(&mut self.buffer[kept..kept + read], self.next)?;
         (self.from, self.to) = (0, kept + read);
         self.next += read as u64;

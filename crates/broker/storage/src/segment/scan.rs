@@ -53,6 +53,9 @@ impl<'a> Window<'a> {
             if is_search && want > 0 && !self.file.is_cached(position + want as u64 - 1) {
                 self.segment.note_loaded(position..position + want as u64);
             }
+            if !is_search && !self.bypasses_cache {
+                self.file.stream(position..position + want as u64);
+            }
             let read = match self.bypasses_cache {
                 true => self.file.read_exact_uncached_at(&mut self.bytes, position),
                 false => self.file.read_exact_at(&mut self.bytes, position),
