@@ -18,9 +18,9 @@ const STEP_OFFSETS_MAX: i64 = 16 * 1024;
 const SEARCH_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 impl Writer {
-    fn begin_search(&mut self, retry: &BatchHeader, log_end_offset: i64) -> Option<EarlierBatches> {
+    fn begin_search(&mut self, retry: &BatchHeader) -> Option<EarlierBatches> {
         if std::mem::take(&mut self.expects_retries) {
-            self.producers.allow_searches(log_end_offset);
+            self.producers.allow_searches();
         }
         self.producers.earlier_batches(retry).cloned()
     }
@@ -37,14 +37,13 @@ impl Log {
     ///
     /// # Errors
     /// Only a search fails: with `Leadership` if the log does not lead in this epoch afterwards, or with `Storage` if a segment is
-    /// unreadable. The next call repeats the search.
+    /// unreadable. The next call repeats the search. `Producer` if the batch can be a retry, but the search has not found it.
     pub fn find_late_retry(
         self: &Arc<Self>,
         retry: &BatchHeader,
         leader_epoch: i32,
     ) -> Result<Option<Appended>, AppendError> {
-        let end_offset = self.log_end_offset();
-        let Some(mut earlier) = self.writer.lock().begin_search(retry, end_offset) else {
+        let Some(mut earlier) = self.writer.lock().begin_search(retry) else {
             return Ok(None);
         };
         let searched = self.search_backwards(&mut earlier, retry);
@@ -53,7 +52,11 @@ impl Log {
         searched?;
         let Some(current) = writer.producers.earlier_batches(retry) else { return Ok(None) };
         *current = earlier;
-        Ok(current.duplicate(retry).map(|duplicate| self.answer_duplicate(duplicate)))
+        if let Some(duplicate) = current.duplicate(retry) {
+            return Ok(Some(self.answer_duplicate(duplicate)));
+        }
+        writer.producers.check_late_retry(retry, self.high_watermark())?;
+        Ok(None)
     }
 
     fn search_backwards(&self, earlier: &mut EarlierBatches, retry: &BatchHeader) -> Result<(), StorageError> {

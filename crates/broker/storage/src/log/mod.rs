@@ -160,8 +160,6 @@ struct Writer {
     last_start: Option<Lsn>,
     /// Producer snapshots at offsets that are not in segments yet.
     snapshots: Vec<PendingSnapshot>,
-    /// A seed that the disk has refused, with its offset.
-    unstored_seed: Option<(i64, Vec<ProducerEntry>)>,
 }
 
 impl Log {

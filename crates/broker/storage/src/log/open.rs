@@ -488,7 +488,6 @@ impl Log {
             last_start: None,
             routing: Routing::starting_at(end, offsets.recovery_point()),
             snapshots: Vec::new(),
-            unstored_seed: None,
         };
         // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
         let names_unsynced = !loaded.finished || end == 0;

@@ -193,7 +193,7 @@ impl Log {
             producers.record(header, stored_marker(header, bytes));
         })?;
         producers.high_watermark_moved(end_offset.min(self.high_watermark()));
-        producers.allow_searches(end_offset);
+        producers.allow_searches();
         Ok(producers)
     }
 

@@ -31,8 +31,7 @@ impl Log {
         self.moving.note_restart();
         self.aborted.truncate(0);
         writer.snapshots.clear();
-        let producers = self.unstored_producers(writer, offset).map_or_else(|| self.seeded_producers(offset), Ok)?;
-        self.set_producers(writer, producers);
+        self.set_producers(writer, self.seeded_producers(offset)?);
         writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         Ok(())

@@ -40,7 +40,7 @@ impl Log {
         self.status.note_role();
         if is_new_epoch {
             writer.routing.expire_note();
-            writer.producers.allow_searches(self.log_end_offset());
+            writer.producers.allow_searches();
         }
         let high_watermark = self.high_watermark();
         self.begin_epoch(leader_epoch);

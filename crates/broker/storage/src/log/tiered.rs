@@ -3,16 +3,19 @@
 //! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it from a *seed*: a
 //! producer snapshot that the restart does not remove. Recovery repeats the restart, so the seed stays while the journal has that entry.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use super::Log;
 use super::producer_files::{PendingSnapshot, snapshot_path};
-use super::{Log, Writer};
 use crate::files::producer_snapshot;
 use crate::files::{load_whole, names, store_whole};
 use crate::producers::{Producers, sequences_below};
 use crate::{AppendError, ProducerEntry, StorageError};
+
+/// The file of [`Log::store_history`].
+const HISTORY: &str = "history.seed";
 
 /// What the metadata allows retention to delete. Both offsets are 0 after a start.
 #[derive(Default)]
@@ -47,23 +50,20 @@ impl Log {
         self.dir().join(names::of_offset(offset, names::PRODUCER_SEED))
     }
 
-    /// Returns the offset from which the log of a witness has all records.
-    pub fn history_end(&self) -> i64 {
-        self.epochs().first().map_or(0, |first| first.start_offset).max(self.log_start_offset())
-    }
-
-    /// Adds the leader's seed at `offset` to the producers, if the history still [ends](Log::history_end) there. Only the next producer
-    /// snapshot stores it.
-    pub fn add_history(&self, offset: i64, seed: Vec<ProducerEntry>) {
-        let mut writer = self.writer.lock();
-        if !self.is_truncating() && self.history_end() == offset {
-            writer.producers.add_history(&sequences_below(seed, offset));
+    /// Returns the seed for a replica that starts at `offset`: the earlier batches that their producers can still retry. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A segment or the [history](Log::store_history) is unreadable.
+    pub fn seed_at(&self, offset: i64) -> Result<Vec<ProducerEntry>, StorageError> {
+        let mut producers = self.writer.lock().producers.clone();
+        // The replica may never get the uncommitted batches, and would then not know their producer.
+        if producers.has_merged_from(offset.max(self.high_watermark())) {
+            producers = self.rebuild_producers(offset)?;
         }
-    }
-
-    /// Returns the seed for a replica that starts at `offset`: the earlier batches that their producers can still retry.
-    pub fn seed_at(&self, offset: i64) -> Vec<ProducerEntry> {
-        sequences_below(self.writer.lock().producers.to_full_snapshot(), offset)
+        let mut producers = Producers::from_snapshot(&producers.to_seed(offset));
+        let history = producer_snapshot::load(&*self.partition_dir.disk, &self.dir().join(HISTORY))?;
+        producers.add_history(&sequences_below(history.unwrap_or_default(), offset));
+        Ok(producers.to_seed(offset))
     }
 
     /// Stores the producers with which a [restart](Log::restart_at) at `offset` begins. Blocks on disk I/O.
@@ -71,29 +71,41 @@ impl Log {
     /// # Errors
     /// A disk error. The records stay unchanged.
     pub fn store_seed(&self, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        // The journal would restore the directory of a new log, but not the seed in it.
-        self.flush_new_names(&mut self.destage.lock())?;
+        self.store_producers(&self.seed_path(offset), producers)
+    }
+
+    /// Like [`store_seed`](Log::store_seed), for a follower whose leader has deleted the records below `offset`.
+    ///
+    /// # Errors
+    /// A disk error. On a full disk, the log deletes its committed records below `offset` too, so that the next attempt has space.
+    pub fn prepare_restart(self: &Arc<Self>, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
+        let Err(error) = self.store_seed(offset, producers) else { return Ok(()) };
+        if error.is_disk_full() {
+            self.advance_log_start(offset)?;
+        }
+        Err(error)
+    }
+
+    /// Stores the producers of the committed records that a witness skips. Only [`seed_at`](Log::seed_at) needs them, because a witness
+    /// serves no producer. Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A disk error.
+    pub fn store_history(&self, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
+        self.store_producers(&self.dir().join(HISTORY), producers)
+    }
+
+    fn store_producers(&self, path: &Path, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
         let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_stamp());
-        Ok(store_whole(&*self.partition_dir.disk, &self.seed_path(offset), &bytes)?)
-    }
-
-    /// Like [`store_seed`](Log::store_seed), but keeps the seed in memory after an error. A full disk must not prevent the restart, which
-    /// frees space.
-    pub fn keep_seed(&self, offset: i64, producers: Vec<ProducerEntry>) {
-        let has_failed = self.store_seed(offset, producers.clone()).is_err();
-        self.writer.lock().unstored_seed = has_failed.then_some((offset, producers));
-    }
-
-    /// Tries again to store a [kept seed](Log::keep_seed) after the removal of the segments. Returns its producers if that fails too.
-    pub(super) fn unstored_producers(&self, writer: &mut Writer, offset: i64) -> Option<Producers> {
-        let is_missing = || !self.partition_dir.disk.exists(&self.seed_path(offset));
-        let (_, seed) = writer.unstored_seed.take().filter(|(at, _)| *at == offset && is_missing())?;
-        let error = self.store_seed(offset, seed.clone()).err()?;
-        tracing::warn!(%error, "cannot store the producers of deleted records, so a retried batch can appear twice after a crash");
-        let producers = Producers::from_snapshot(&seed);
-        // A later step of the restart can fail, and the follower then repeats it.
-        writer.unstored_seed = Some((offset, seed));
-        Some(producers)
+        let store = || -> Result<(), StorageError> {
+            // The journal would restore the directory of a new log, but not the seed in it.
+            self.flush_new_names(&mut self.destage.lock())?;
+            Ok(store_whole(&*self.partition_dir.disk, path, &bytes)?)
+        };
+        match store() {
+            Err(error) if error.is_disk_full() && self.context.free_space_for_small_file() => store(),
+            stored => stored,
+        }
     }
 
     /// Returns the producers of a log that has just started again. With a seed, it leaves the same files as the expiry of all records:
@@ -117,7 +129,7 @@ impl Log {
             return Ok(());
         }
         let is_tiered = self.config.load().local_retention.is_some();
-        let seed = if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.seed_at(offset) };
+        let seed = if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.seed_at(offset)? };
         if seed.is_empty() {
             return Ok(());
         }

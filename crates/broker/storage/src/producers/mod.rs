@@ -26,9 +26,6 @@ pub use verification::{TransactionalWrite, VerificationGuard};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
 
-/// A new leader expects no late retry from a producer whose last batch is this far behind the end of the log.
-const IDLE_OFFSETS: i64 = 10_000_000;
-
 /// Compares two sequence numbers, which wrap around at 2^31.
 fn is_sequence_after(sequence: i32, other: i32) -> bool {
     (1..=i32::MAX / 2).contains(&(sequence.wrapping_sub(other) & i32::MAX))
@@ -90,6 +87,12 @@ pub enum ProducerError {
         /// Last sequence number that was appended, or -1.
         last: i32,
     },
+    /// The partition has committed these sequence numbers, but no longer knows their offsets. Clients report a success.
+    #[error("the partition has already stored this batch of producer {0}")]
+    DuplicateSequence(i64),
+    /// The partition may have stored the batch. Clients retry it unchanged, until their delivery timeout.
+    #[error("the partition cannot confirm this old batch of producer {0}, and may have stored it already")]
+    UnknownOutcome(i64),
     /// A non-transactional batch during an open transaction of the producer.
     #[error("producer {0} sent a non-transactional batch during its open transaction")]
     NotTransactional(i64),
@@ -112,6 +115,8 @@ impl ProducerError {
         match self {
             ProducerError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
             ProducerError::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
+            ProducerError::DuplicateSequence(_) => ErrorCode::DuplicateSequenceNumber,
+            ProducerError::UnknownOutcome(_) => ErrorCode::RequestTimedOut,
             ProducerError::NotTransactional(_) | ProducerError::Unverified(_) => ErrorCode::InvalidTxnState,
             ProducerError::CoordinatorFenced { .. } => ErrorCode::TransactionCoordinatorFenced,
         }
@@ -160,14 +165,33 @@ impl Producers {
         }
     }
 
-    /// Notes that the producers can retry batches below the log end offset that this state does not contain.
-    pub(crate) fn allow_searches(&mut self, log_end_offset: i64) {
-        self.states.values_mut().for_each(|state| state.allow_searches(log_end_offset - IDLE_OFFSETS));
+    /// Notes that the producers can retry batches that this state does not contain.
+    pub(crate) fn allow_searches(&mut self) {
+        self.states.values_mut().for_each(|state| state.allow_searches());
     }
 
     /// Returns the earlier batches of the producer and epoch of `retry`.
     pub(crate) fn earlier_batches(&mut self, retry: &BatchHeader) -> Option<&mut EarlierBatches> {
         self.states.get_mut(&retry.producer_id)?.earlier_batches(retry.producer_epoch)
+    }
+
+    /// Checks a batch of the producer's current epoch that no search has found. Fails unless OUT_OF_ORDER_SEQUENCE_NUMBER is a safe
+    /// answer: after that error, a producer without a transaction sends the records again in a new epoch.
+    pub(crate) fn check_late_retry(&self, retry: &BatchHeader, high_watermark: i64) -> Result<(), ProducerError> {
+        let state = self.states.get(&retry.producer_id).filter(|_| !retry.is_transactional());
+        state.map_or(Ok(()), |state| state.check_late_retry(retry, high_watermark))
+    }
+
+    /// Whether a producer has so many batches from this offset on that they hide its earlier ones.
+    pub(crate) fn has_merged_from(&self, offset: i64) -> bool {
+        self.states.values().any(|state| state.has_merged_from(offset))
+    }
+
+    /// Returns all known batches below an offset, as [`sequences_below`] does.
+    pub(crate) fn to_seed(&self, offset: i64) -> Vec<ProducerEntry> {
+        let mut entries = Vec::from_iter(self.states.iter().flat_map(|(id, state)| state.entries(*id)));
+        entries.sort_by_key(|entry| entry.producer_id);
+        sequences_below(entries, offset)
     }
 
     /// Returns one entry for each producer, sorted by producer id.

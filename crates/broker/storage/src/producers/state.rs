@@ -7,6 +7,8 @@ use crate::files::producer_snapshot::ProducerEntry;
 
 /// Number of batches that are remembered to detect duplicates. A producer can have as many in flight.
 const BATCHES_MAX: usize = 5;
+/// Older sequence numbers would look like future ones.
+const MERGED_DELTA_MAX: i32 = i32::MAX / 2;
 
 /// The first copy of a duplicate batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,17 @@ impl RecordedBatch {
         self.last_sequence.wrapping_sub(self.offset_delta) & i32::MAX
     }
 
+    /// Extends `next` over the sequence numbers of this batch, unless there is a gap between them.
+    fn merge(&self, next: RecordedBatch) -> RecordedBatch {
+        let is_adjacent = self.last_sequence.wrapping_add(1) & i32::MAX == next.first_sequence();
+        let offset_delta = self.offset_delta.saturating_add(next.offset_delta).saturating_add(1).min(MERGED_DELTA_MAX);
+        if is_adjacent { RecordedBatch { offset_delta, ..next } } else { next }
+    }
+
+    fn has_sequence(&self, sequence: i32) -> bool {
+        self.last_sequence.wrapping_sub(sequence) & i32::MAX <= self.offset_delta
+    }
+
     /// Returns this batch if `retry` has the same sequence numbers.
     pub(super) fn duplicated_by(&self, retry: &BatchHeader) -> Option<Duplicate> {
         let RecordedBatch { last_offset, timestamp, last_sequence, offset_delta } = *self;
@@ -77,7 +90,8 @@ pub(super) struct ProducerState {
     idleness: Idleness,
     /// -1 if there is no open transaction.
     transaction_first_offset: i64,
-    batches: [RecordedBatch; BATCHES_MAX],
+    /// Before the last five, one *merged batch* has all earlier sequence numbers since the last gap.
+    batches: [RecordedBatch; BATCHES_MAX + 1],
     /// `None` if the leader expects no late retry.
     earlier: Option<Box<EarlierBatches>>,
 }
@@ -143,20 +157,43 @@ impl ProducerState {
         }
     }
 
-    /// Returns entries for the kept batches before the last one. Apache Kafka uses the last entry that has not expired, so none of
-    /// these may outlive it.
-    pub(super) fn earlier_entries(&self, producer_id: i64) -> impl Iterator<Item = ProducerEntry> {
-        let earlier = self.kept_batches().split_last().map_or(&[][..], |(_, earlier)| earlier);
-        earlier.iter().map(move |&RecordedBatch { last_offset, timestamp, last_sequence, offset_delta }| {
+    /// Returns an entry for each batch. Apache Kafka uses the last entry that has not expired, so no other may outlive the last.
+    pub(super) fn entries(&self, producer_id: i64) -> impl Iterator<Item = ProducerEntry> {
+        self.batches().iter().map(move |&RecordedBatch { last_offset, timestamp, last_sequence, offset_delta }| {
             let timestamp = timestamp.min(self.last_timestamp);
             ProducerEntry { last_offset, timestamp, last_sequence, offset_delta, ..self.to_entry(producer_id) }
         })
     }
 
-    /// Returns the batches that outlive their records. A transaction needs only its last, because it aborts after an unknown retry.
-    fn kept_batches(&self) -> &[RecordedBatch] {
-        let count = if self.transaction().is_some() || self.has_marker() { 1 } else { BATCHES_MAX };
+    /// Returns the entries before the last one in a snapshot.
+    pub(super) fn earlier_entries(&self, producer_id: i64) -> impl Iterator<Item = ProducerEntry> {
+        let count = if self.is_transactional() { 0 } else { self.batches().len().saturating_sub(1) };
+        self.entries(producer_id).take(count)
+    }
+
+    /// Only the last batch of such a producer must outlive its records, because a transaction aborts after an unknown retry.
+    fn is_transactional(&self) -> bool {
+        self.transaction().is_some() || self.has_marker()
+    }
+
+    fn last_batches(&self, count: usize) -> &[RecordedBatch] {
         &self.batches()[self.batches().len().saturating_sub(count)..]
+    }
+
+    pub(super) fn has_merged_from(&self, offset: i64) -> bool {
+        self.batches().len() > BATCHES_MAX && self.batches[0].last_offset >= offset
+    }
+
+    /// See [`Producers::check_late_retry`](super::Producers::check_late_retry).
+    pub(super) fn check_late_retry(&self, retry: &BatchHeader, high_watermark: i64) -> Result<(), ProducerError> {
+        let Some(oldest) = self.batches().first().filter(|_| self.has_passed(retry)) else { return Ok(()) };
+        let is_appended = oldest.has_sequence(retry.base_sequence) && oldest.has_sequence(retry.last_sequence());
+        if is_appended && oldest.last_offset < high_watermark {
+            return Err(ProducerError::DuplicateSequence(retry.producer_id));
+        }
+        // A batch that overlaps a known batch with other bounds is no retry.
+        let overlaps = !is_appended && self.batches().iter().any(|batch| batch.has_sequence(retry.base_sequence));
+        if overlaps { Ok(()) } else { Err(ProducerError::UnknownOutcome(retry.producer_id)) }
     }
 
     pub(super) fn has_marker(&self) -> bool {
@@ -164,7 +201,8 @@ impl ProducerState {
     }
 
     pub(super) fn last_record(&self) -> LastRecord {
-        LastRecord { data_offset: self.kept_batches().first().map(|batch| batch.last_offset), epoch: self.epoch }
+        let kept = self.last_batches(if self.is_transactional() { 1 } else { BATCHES_MAX });
+        LastRecord { data_offset: kept.first().map(|batch| batch.last_offset), epoch: self.epoch }
     }
 
     /// Returns the first offset of the open transaction.
@@ -190,15 +228,14 @@ impl ProducerState {
 
     /// Returns the earlier batch with the same epoch and sequence numbers.
     pub(super) fn duplicate(&self, batch: &BatchHeader) -> Option<Duplicate> {
-        self.batches()
+        self.last_batches(BATCHES_MAX)
             .iter()
             .find_map(|known| known.duplicated_by(batch))
             .filter(|_| batch.producer_epoch == self.epoch)
     }
 
-    pub(super) fn allow_searches(&mut self, active_since: i64) {
-        let last = self.last().filter(|last| last.last_offset >= active_since);
-        self.earlier = last.map(|last| Box::new(EarlierBatches::up_to(last.last_offset, last.last_sequence)));
+    pub(super) fn allow_searches(&mut self) {
+        self.earlier = self.last().map(|last| Box::new(EarlierBatches::up_to(last.last_offset, last.last_sequence)));
     }
 
     pub(super) fn earlier_batches(&mut self, epoch: i16) -> Option<&mut EarlierBatches> {
@@ -301,7 +338,8 @@ impl ProducerState {
     }
 
     fn push(&mut self, batch: RecordedBatch) {
-        if usize::from(self.batches_len) == BATCHES_MAX {
+        if usize::from(self.batches_len) > BATCHES_MAX {
+            self.batches[1] = self.batches[0].merge(self.batches[1]);
             self.batches.rotate_left(1);
         } else {
             self.batches_len += 1;

@@ -124,11 +124,33 @@ fn a_producer_expires_by_the_brokers_clock_after_its_last_batch_or_its_load() {
 fn a_snapshot_and_compaction_keep_five_batches_of_an_idempotent_producer() {
     let appended = after([0, 1, 2, 3, 4, 5].map(|sequence| batch(0, sequence, 1, sequence.into())));
     let entries = appended.to_full_snapshot();
-    assert_eq!(entries[4..], appended.to_snapshot());
+    assert_eq!(entries[5..], appended.to_snapshot());
     let loaded = Producers::from_snapshot(&entries);
     assert!((1..6).all(|sequence| matches!(check(&loaded, batch(0, sequence, 1, 0)), Ok(Admission::Duplicate(_)))));
     assert_eq!(loaded.last_records()[&7].data_offset, Some(1));
-    assert_eq!(sequences_below(entries.clone(), 3), entries[..2]);
+    assert_eq!(sequences_below(entries.clone(), 3), entries[..3]);
+}
+
+#[test]
+fn a_late_retry_is_a_duplicate_only_if_its_sequence_numbers_are_committed() {
+    use ErrorCode::{DuplicateSequenceNumber as Stored, RequestTimedOut as Unknown};
+    for first in [0, i32::MAX - 14] {
+        let nth = |number: i32| batch(0, first.wrapping_add(2 * number) & i32::MAX, 2, 2 * i64::from(number));
+        let mut producers = Producers::default();
+        for number in (1..20).filter(|number| *number != 3) {
+            producers.record(&nth(number).header(), None);
+        }
+        for entries in [producers.to_full_snapshot(), producers.to_seed(34)] {
+            let loaded = Producers::from_snapshot(&entries);
+            let answer =
+                |retry: Batch, end| loaded.check_late_retry(&retry.header(), end).err().map(ProducerError::code);
+            assert!((0..4).all(|number| answer(nth(number), 40) == Some(Unknown)));
+            assert!((4..15).all(|number| answer(nth(number), 40) == Some(Stored)));
+            assert_eq!(answer(nth(14), 29), Some(Unknown));
+            let others = [nth(21), nth(5).transactional(), Batch { count: 50, ..nth(14) }];
+            assert_eq!(others.map(|other| answer(other, 40)), [None; 3]);
+        }
+    }
 }
 
 #[test]
@@ -222,7 +244,7 @@ fn replaying_kafkas_log_gives_kafkas_snapshot_and_transaction_index() {
 
 #[test]
 fn the_state_of_a_producer_is_small() {
-    assert!(size_of::<ProducerState>() <= 160, "{}", size_of::<ProducerState>());
+    assert!(size_of::<ProducerState>() <= 184, "{}", size_of::<ProducerState>());
     assert!(size_of::<Producers>() <= 112, "{}", size_of::<Producers>());
 }
 

@@ -193,21 +193,38 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
 }
 
 #[sim::test]
-fn a_log_starts_again_with_a_seed_that_a_full_disk_has_refused() {
+fn a_full_follower_deletes_its_obsolete_records_to_store_its_seed() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
-    let log = follower(&dir, 5);
+    let (log, _) = long_follower(&dir);
+    log.raise_high_watermark(400);
+    dir.checkpoint().unwrap();
+    let bytes = log.size_bytes();
     disk.fail_writes(".seed", std::io::ErrorKind::StorageFull);
-    let entry = storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() };
-    log.keep_seed(100, vec![entry]);
-    log.restart_at(100, 5).unwrap();
-    assert!(log.has_producer(77));
+    let seed = vec![storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() }];
+    assert!(log.prepare_restart(1_000, seed.clone()).unwrap_err().is_disk_full());
+    assert!(log.size_bytes() < bytes);
     disk.heal();
-    log.restart_at(100, 5).unwrap();
+    log.prepare_restart(1_000, seed).unwrap();
+    log.restart_at(1_000, 1).unwrap();
     disk.lose_power(&SeededRandom::new(1));
     drop((dir, log));
     let (dir, _) = open(&disk, 2).unwrap();
     assert!(follower(&dir, 5).has_producer(77));
+}
+
+#[sim::test]
+fn a_witness_keeps_the_batches_behind_many_uncommitted_ones_through_a_power_failure() {
+    let (source, _) = open(&SimDisk::new(), 1).unwrap();
+    let seed = long_follower(&source).0.seed_at(4).unwrap();
+    assert_eq!(Vec::from_iter(seed.iter().map(|entry| entry.last_offset)), [1, 3]);
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    follower(&dir, 5).store_history(seed.clone()).unwrap();
+    disk.lose_power(&SeededRandom::new(1));
+    drop(dir);
+    let (dir, _) = open(&disk, 2).unwrap();
+    assert_eq!(follower(&dir, 5).seed_at(4).unwrap(), seed);
 }
 
 #[sim::test]
@@ -427,12 +444,13 @@ fn a_checkpoint_evicts_the_batches_of_a_follower_from_memory() {
 }
 
 /// Sends a batch that the producer state does not recognize. Returns the offset at which the search finds it.
-fn late_retry(log: &Arc<Log>, number: u64, leader_epoch: i32) -> Option<i64> {
+fn late_retry(log: &Arc<Log>, number: u64, leader_epoch: i32) -> Result<i64, ErrorCode> {
     let retry = fetched(number, 0, -1);
     let rejected = log.append(retry.clone(), AppendInfo { leader_epoch, ..info() }).expect_err("it is unknown");
     assert_eq!(rejected.code(), ErrorCode::OutOfOrderSequenceNumber);
     let header = BatchHeader::parse(&retry).expect("the batch is complete");
-    log.find_late_retry(&header, leader_epoch).expect("the log leads").map(|first| first.base_offset)
+    let found = log.find_late_retry(&header, leader_epoch).map_err(|error| error.code())?;
+    found.map(|first| first.base_offset).ok_or(rejected.code())
 }
 
 #[sim::test]
@@ -449,7 +467,7 @@ fn a_restarted_leader_finds_committed_batches_that_its_snapshot_lacks() {
     let log = follower(&dir, 5);
     log.lead_followers(6).unwrap();
     let found = [11, 4, 0, 1, 2, 3].map(|number| late_retry(&log, number, 6));
-    assert_eq!(found, [None, Some(188), Some(0), Some(47), Some(94), Some(141)]);
+    assert_eq!(found, [Err(ErrorCode::OutOfOrderSequenceNumber), Ok(188), Ok(0), Ok(47), Ok(94), Ok(141)]);
 }
 
 #[sim::test]
@@ -474,9 +492,9 @@ fn a_new_leader_finds_the_batches_of_each_former_leader() {
     let send = |number| log.append(fetched(number, 0, -1), AppendInfo { leader_epoch: 6, ..info() });
     (60..66).for_each(|number| assert!(!send(number).unwrap().duplicate));
     let found = [60, 59, 24, 54].map(|number| late_retry(&log, number, 6));
-    assert_eq!(found, [None, Some(118), Some(48), Some(108)]);
+    assert_eq!(found, [Err(ErrorCode::RequestTimedOut), Ok(118), Ok(48), Ok(108)]);
     log.expect_late_retries();
-    assert_eq!(late_retry(&log, 60, 6), Some(120));
+    assert_eq!(late_retry(&log, 60, 6), Ok(120));
 }
 
 #[sim::test]
@@ -485,7 +503,7 @@ fn the_search_for_a_late_retry_ends_at_the_log_start() {
     let log = follower(&dir, 5);
     log.append_fetched(fetched(100, 1000, 5), 5).unwrap().wait().unwrap();
     log.lead_followers(6).unwrap();
-    assert_eq!(late_retry(&log, 99, 6), None);
+    assert_eq!(late_retry(&log, 99, 6), Err(ErrorCode::RequestTimedOut));
 }
 
 /// Returns a follower with 200 batches in several segments, and these batches.

@@ -280,10 +280,11 @@ fn no_retry_of_a_backfill_is_appended_after_retention_and_a_power_failure() {
     let (other, _) = open(&SimDisk::new(), 2).unwrap();
     let copy = other.create_future_log(log.id(), by_age(HOUR_MS), 5).unwrap();
     log.copy_to(&copy).unwrap();
-    assert_eq!(copy.seed_at(5), log.seed_at(5));
+    assert_eq!(copy.seed_at(5).unwrap(), log.seed_at(5).unwrap());
     let offsets = [1, 2, 3, 4, 5].map(|sequence| log.append(produce(sequence), info()).unwrap().base_offset);
     assert_eq!(offsets, [0, 1, 2, 3, 4]);
-    assert!(log.find_late_retry(&header(&produce(0)), info().leader_epoch).unwrap().is_none());
+    let unknown = log.find_late_retry(&header(&produce(0)), info().leader_epoch).unwrap_err();
+    assert_eq!(unknown.code(), ErrorCode::RequestTimedOut);
     assert_eq!(log.append(produce(0), info()).unwrap_err().code(), ErrorCode::OutOfOrderSequenceNumber);
 }
 

@@ -485,6 +485,7 @@ impl Outcome {
     /// Sends the response after all records were acknowledged or lost.
     async fn settle(mut self, call: Call) -> Done {
         if !self.unacknowledged.acknowledged().await {
+            self.uncommitted.iter().for_each(|batch| batch.partition.log.expect_late_retries());
             let partitions = self.response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
             for partition in partitions.filter(|partition| partition.error_code == 0) {
                 *partition = refused(partition.index, ErrorCode::KafkaStorageError);

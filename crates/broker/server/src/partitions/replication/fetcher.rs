@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{ClientError, Connection};
+use futures::future::join_all;
 use protocol::messages::fetch_request::{FetchPartition, ReplicaState};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -296,8 +297,24 @@ impl Fetcher {
         self.add_offset_ranges(&mut answers).await;
         if let (Some(witness), Some(first), 1..) = (&self.replicas.shared.witness, answers.first(), frame_bytes) {
             witness.measure(first.replica.directory().dir, frame_bytes).await;
+            join_all(answers.iter_mut().map(|answered| self.copy_history(answered))).await;
         }
         answers
+    }
+
+    /// A witness stores the producers of the history before its first batch, because a returning broker takes its seed from the witness.
+    async fn copy_history(&self, answered: &mut Answered) {
+        let FetchPosition { offset, last_fetched_epoch, leader_epoch, .. } = answered.position;
+        let Ok(first) = BatchHeader::parse(&answered.records) else { return };
+        if last_fetched_epoch.is_some() || first.base_offset <= offset {
+            return;
+        }
+        let end = first.next_offset();
+        if let Err(error) =
+            truncations::copy_seed(&self.node, self.id.leader, &answered.replica, leader_epoch, end).await
+        {
+            (answered.answer, answered.records) = (FetchAnswer::Error(error), Bytes::new());
+        }
     }
 
     /// Returns a replica, unless it was deleted or has moved to another log directory.
@@ -395,11 +412,5 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     answers.iter().for_each(|answered| answered.replica.log_advanced());
     if let Some(lsn) = answers.iter().filter_map(|answered| answered.replica.take_new_log_start()).max() {
         let _ = acknowledgements.wait_for_journal(lsn).await;
-    }
-    let wanted = Vec::from_iter(answers.iter().filter_map(|Answered { replica, position, answer, .. }| {
-        replica.take_wanted_seed(position.leader_epoch, *answer).map(|seed| (Arc::clone(replica), seed))
-    }));
-    if !wanted.is_empty() {
-        tokio::spawn(truncations::seed_witness(Arc::clone(node), leader, wanted));
     }
 }

@@ -131,8 +131,6 @@ struct State {
     failures: u32,
     /// The journal entry of a new log start offset. The next fetch request waits for it.
     new_log_start: Option<Lsn>,
-    /// The leader epoch and the offset of the last seed that a witness has asked for.
-    asked_seed: Option<(i32, i64)>,
 }
 
 /// Work on the disk that must end before a follower fetches again.
@@ -168,7 +166,6 @@ impl LocalReplica {
                 fetcher: None,
                 failures: 0,
                 new_log_start: None,
-                asked_seed: None,
             }),
             changed: Notify::new(),
         })
@@ -452,18 +449,6 @@ impl LocalReplica {
 
     pub(super) fn peers_needed(&self) -> usize {
         self.state.lock().rules.peers_needed()
-    }
-
-    /// Returns the leader epoch and the offset of the seed that a witness needs after this answer. Returns each only once.
-    pub(super) fn take_wanted_seed(&self, leader_epoch: i32, answer: FetchAnswer) -> Option<(i32, i64)> {
-        self.shared.witness.as_ref()?;
-        let FetchAnswer::Records { high_watermark, .. } = answer else { return None };
-        let offset = self.log().history_end();
-        // An empty log can still skip committed records, which would outdate the seed.
-        let is_final = offset < self.log().log_end_offset() || offset >= high_watermark;
-        let wanted = (offset > 0 && is_final).then_some((leader_epoch, offset))?;
-        let asked = self.state.lock().asked_seed.replace(wanted);
-        (asked != Some(wanted)).then_some(wanted)
     }
 
     pub(super) fn take_new_log_start(&self) -> Option<Lsn> {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use protocol::ErrorCode;
 use storage::{AppendError, Log, StorageError};
 
@@ -73,57 +74,52 @@ async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>
     }
 }
 
-/// Copies the producers of the records that a witness has skipped, because a returning broker takes its seed from the witness.
-/// Each replica has its [wanted seed](LocalReplica::take_wanted_seed).
-pub(super) async fn seed_witness(node: Arc<Node>, leader: i32, wanted: Vec<(Arc<LocalReplica>, (i32, i64))>) {
-    for (replica, (leader_epoch, offset)) in wanted {
-        while replica.is_in_epoch(leader_epoch) && replica.log().history_end() == offset {
-            if let Ok(seed) = offers::seed(&node, leader, replica.id, offset).await
-                && replica.is_in_epoch(leader_epoch)
-            {
-                replica.log().add_history(offset, seed);
-                break;
-            }
-            tokio::time::sleep(RETRY).await;
-        }
-    }
-}
-
 /// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
 async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
     for (replica, truncation) in &truncations {
         report(&replica.log(), truncation);
-        // A witness skips the history, which would outdate the seed.
-        if truncation.cut != Cut::End && truncation.offset > 0 && !node.is_witness() {
-            copy_seed(&node, leader, replica, *truncation).await;
-        }
     }
     let mut has_warned = false;
     while !truncations.is_empty() {
+        let unseeded = take_unseeded(&node, leader, &mut truncations).await;
         let is_saved =
             move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, has_warned);
         let Ok((saved, unsaved)) = quorum::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
         else {
             return;
         };
-        (truncations, has_warned) = (unsaved, true);
+        (truncations, has_warned) = ([unsaved, unseeded].concat(), true);
         truncate(&node, leader, saved).await;
         tokio::time::sleep(RETRY * u32::from(!truncations.is_empty())).await;
     }
 }
 
-/// Copies the producers of the records that the leader has deleted. As a leader, this replica would otherwise append their retries.
-async fn copy_seed(node: &Node, leader: i32, replica: &LocalReplica, truncation: Truncation) {
-    let seed = loop {
-        match offers::seed(node, leader, replica.id, truncation.offset).await {
-            _ if !replica.is_in_epoch(truncation.leader_epoch) => return,
-            Ok(seed) if seed.is_empty() => return,
-            Ok(seed) => break seed,
-            Err(_) => tokio::time::sleep(RETRY).await,
-        }
+/// Copies the seeds of the logs that start again. Removes the truncations that must wait for theirs, and returns them.
+async fn take_unseeded(node: &Node, leader: i32, truncations: &mut Truncations) -> Truncations {
+    let copies = truncations.iter().map(|(replica, Truncation { offset, leader_epoch, cut })| async move {
+        *cut == Cut::End || *offset <= 0 || copy_seed(node, leader, replica, *leader_epoch, *offset).await.is_ok()
+    });
+    let mut are_ready = join_all(copies).await.into_iter();
+    truncations.extract_if(.., |_| are_ready.next() == Some(false)).collect()
+}
+
+/// Stores the producers of the records below `offset`, which a replica is about to skip. As a leader, it would otherwise append their
+/// retries. Does nothing after the leader epoch.
+pub(super) async fn copy_seed(
+    node: &Node,
+    leader: i32,
+    replica: &LocalReplica,
+    leader_epoch: i32,
+    offset: i64,
+) -> Result<(), ErrorCode> {
+    let seed = match offers::seed(node, leader, replica.id, offset).await {
+        _ if !replica.is_in_epoch(leader_epoch) => return Ok(()),
+        Ok(seed) if seed.is_empty() => return Ok(()),
+        seed => seed?,
     };
-    let log = replica.log();
-    let _ = quorum::spawn_blocking(move || log.keep_seed(truncation.offset, seed)).await;
+    let (log, is_witness) = (replica.log(), node.is_witness());
+    let store = move || if is_witness { log.store_history(seed) } else { log.prepare_restart(offset, seed) };
+    quorum::spawn_blocking(store).await.ok().and_then(Result::ok).ok_or(ErrorCode::KafkaStorageError)
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.

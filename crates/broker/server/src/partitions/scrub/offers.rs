@@ -53,7 +53,8 @@ pub(crate) async fn seed(node: &Node, broker: i32, id: PartitionId, at: i64) -> 
 
 pub(crate) fn answer_seed(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
-    Ok(long_work::run_blocking(|| producer_snapshot::encode(partition.log.seed_at(offset), None)).into())
+    let encode = || partition.log.seed_at(offset).map(|seed| producer_snapshot::encode(seed, None).into());
+    long_work::run_blocking(encode).map_err(|error| error.code())
 }
 
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
