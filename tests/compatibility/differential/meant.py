@@ -40,6 +40,7 @@ MEANT = [
     Allowed("Produce", "first attempts behind gaps", r".*partition_responses.*",
             "A batch behind a gap in its producer's sequence gets `NOT_LEADER_OR_FOLLOWER`, and only its repetition gets Kafka's answer. Also, "
             "old timestamps alone do not let a producer expire, and snapshots and compaction keep five of its batches. "
+            "After a leader change, an older retry gets its offset, `DUPLICATE_SEQUENCE_NUMBER` or `REQUEST_TIMED_OUT`. "
             "See [the reasons](../decisions/producers.md)"),
     Allowed("Produce", "two transactional producers", r".*error_message",
             "If a request contains transactional batches of two producers, Yeoul returns the error code without a message"),

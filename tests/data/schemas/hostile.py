@@ -5,14 +5,16 @@ import json
 import os
 import shutil
 import signal
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from tests.data.schemas.console import messages, write
-from tests.data.schemas.registries import SECONDS_MAX, avro, framed, record, registry_broker
+from tests.data.schemas.registries import SECONDS_MAX, add_registry, avro, framed, record, registry_broker
 from tests.harness.broker import yeoul_binary
 from tests.harness.checks import check, same, wait_until
 from tests.operations.console.web import Browser, add_console
+from tests.stress.hostile.small import Small
 
 DEEP = 30_000
 INVALID = [
@@ -99,6 +101,15 @@ def values_spare_their_neighbours(broker):
     check("too much time or memory" in values[4]["decoding_error"], values[4])
 
 
+def small_broker():
+    with tempfile.TemporaryDirectory(prefix="yeoul-schemas-") as home, add_console(add_registry(Small(home))) as broker:
+        limits = Path(f"/proc/{shared_child(broker)}/limits").read_text()
+        check(f" {16 << 20} " in limits, f"a shared parser has these limits: {limits}")
+        schemas_are_rejected(broker)
+        rejection(broker, *GREEDY)
+        values_spare_their_neighbours(broker)
+
+
 def ends_when_idle(broker):
     shared_child(broker)
     wait_until(lambda: not children(broker), SECONDS_MAX, "the broker has no child")
@@ -111,6 +122,7 @@ def ends_with_the_broker(broker):
 
 
 def run(suite):
+    suite.nightly_step("hostile: a broker with 256 MB has small parsers, and still decodes", small_broker)
     with registry_broker(suite, prepare=as_script) as broker:
         suite.step("hostile: the parser starts on demand, also from a replaced file, and after its death", starts_on_demand, broker)
         suite.step("hostile: deep schemas and imports of files get status 422", schemas_are_rejected, broker)

@@ -228,14 +228,12 @@ def deleted_records(cluster):
 
 
 def retry_of_history(cluster):
-    """a broker that returns through the witness recognizes the retries of deleted batches that the witness never had"""
+    """a broker that returns through a restarted witness recognizes the retries of deleted batches that the witness never had"""
     topic = during_absence(cluster, "retried")
     expect(topic.delete_records(5))
     topic.written.clear()
-    # The witness asks for its seed in the background. It shows no sign of the answer, so it gets the time of some flushes.
-    Topic(cluster, "later").write(*"abcde")
-    cluster[1].kill()
-    cluster.start(2)
+    cluster.kill()
+    cluster.start(2, 3)
     topic.write(*"abcdef")
     topic.check_values("f", 5)
 

@@ -75,15 +75,19 @@ def recreate(home):
 
 
 def retry_removed(home):
-    """A broker is away while its leader deletes or compacts five batches. It then leads, also after a crash."""
+    """A broker is away while its leader deletes or compacts batches. It then leads, also after a crash."""
     with Cluster(home, properties={"log.cleaner.backoff.ms": 100, "auto.leader.rebalance.enable": "false"}) as cluster:
         deleted = Topic(cluster, "deleted", [1, 2, 3])
+        passed = Topic(cluster, "passed", [1, 2, 3])
         compacted = Topic(cluster, "compacted", [1, 2, 3], {"cleanup.policy": "compact", "segment.ms": 1, "min.cleanable.dirty.ratio": 0})
 
         def send(topic):
             same([topic.write("old", key="k", producer=(7, 0, sequence))[0] for sequence in range(BATCHES)], list(range(BATCHES)))
 
         cluster[1].stop()
+        for sequence in range(1, 3 * BATCHES):
+            passed.write("old", producer=(7, 0, sequence))
+        expect(passed.delete_records(-1))
         send(deleted)
         send(compacted)
         expect(deleted.delete_records(BATCHES))
@@ -93,5 +97,9 @@ def retry_removed(home):
             for topic in (deleted, compacted):
                 topic.restore_preferred_leader()
                 send(topic)
+            passed.restore_preferred_leader()
+            # The partition never had the sequence number 0.
+            for sequence, error in enumerate(["REQUEST_TIMED_OUT", *["DUPLICATE_SEQUENCE_NUMBER"] * 9, "NONE"]):
+                expect(passed.at_leader(lambda node, sequence=sequence: passed.produce(node, "old", producer=(7, 0, sequence))), error)
             cluster[1].kill()
             deleted.leader()

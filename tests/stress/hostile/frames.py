@@ -17,11 +17,12 @@ from pathlib import Path
 from tests.harness.batch import batch, produce_body, record, varint
 from tests.harness.broker import Broker, default_kind, frame, lists_a_broker, receive
 from tests.harness.checks import check, same, wait_until
+from tests.harness.clusters import error_of
 from tests.harness.wire import Connection
 from tests.stress.hostile.connections import (
     Bounded, Crowded, OfAddresses, deaf, for_brokers, half_open, new_topic, of_addresses, of_requests, unfinished)
 from tests.stress.hostile.outputs import CASES as OUTPUTS
-from tests.stress.hostile.small import Small, load, within
+from tests.stress.hostile.small import MEMORY_MB, Small, load, within
 
 TOPIC = "hostile"
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS, CREATE_TOPICS, JOIN_GROUP = 0, 1, 2, 3, 18, 19, 11
@@ -276,6 +277,22 @@ def crowds(suite, home):
             suite.last_words_of(broker)
 
 
+def inherited_bomb(home):
+    """The broker accepts a batch, and then has too little memory to decompress it."""
+    with Small(home, 8192) as broker:
+        create_topic(broker)
+        run_case(broker, produce(bomb()), "error 0")
+        broker.stop()
+        broker.memory_mb = MEMORY_MB
+        broker.start()
+        with closing(Connection(broker.port)) as connection:
+            found = connection.ask("ListOffsets", 7, {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": 0}]}]})
+        within(broker)
+        same(error_of(found["topics"][0]["partitions"][0]), "KAFKA_STORAGE_ERROR")
+        wait_until(lambda: "1/8 of its memory" in broker.log.read_text(), 30, "the log names the cause")
+        check_alive(broker)
+
+
 def small(suite, home):
     """A machine with 256 MB of memory, under normal load and under attack."""
     with Small(home) as broker:
@@ -304,3 +321,4 @@ def run(suite):
             suite.step(title, action, Path(home) / title.replace(" ", "-"))
         if default_kind() == "yeoul":
             small(suite, Path(home) / "small")
+            suite.nightly_step("256 MB: a search meets a batch that a larger broker has accepted", inherited_bomb, Path(home) / "shrunk")

@@ -75,9 +75,14 @@ pub(crate) enum Output {
     Example,
 }
 
-/// Returns the memory limit in bytes for a shared parser or a decoder.
+/// Returns the memory limit in bytes for a decoder.
 pub(super) fn memory_share(broker_bytes: u64) -> u64 {
     (broker_bytes / 32).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX)
+}
+
+/// Returns the memory limit in bytes for a shared parser. It can be small, because the large child repeats each question that fails.
+pub(super) fn parser_share(broker_bytes: u64) -> u64 {
+    memory_share(broker_bytes).min(broker_bytes / 16)
 }
 
 /// Returns the memory limit in bytes for the child that decides whether a schema is too large.
@@ -87,8 +92,8 @@ pub(super) fn large_share(broker_bytes: u64) -> u64 {
 
 /// Returns how many decoders fit into half of the memory, beside the large child and two shared parsers.
 pub(super) fn decoders_max(broker_bytes: u64) -> usize {
-    let small_children = (broker_bytes / 2).saturating_sub(large_share(broker_bytes)) / memory_share(broker_bytes);
-    small_children.saturating_sub(2).max(1) as usize
+    let parsers = large_share(broker_bytes) + 2 * parser_share(broker_bytes);
+    ((broker_bytes / 2).saturating_sub(parsers) / memory_share(broker_bytes)) as usize
 }
 
 /// The broker's end of a child. Its functions block. Dropping it kills the process.
@@ -189,7 +194,8 @@ fn listen(memory_bytes_max: u64, cpu_seconds_max: u64) -> io::Result<()> {
     std::panic::set_hook(Box::new(|_| process::abort()));
     let (output, (sender, questions)) = (File::from(io::stdin().as_fd().try_clone_to_owned()?), channel());
     let work = move || process::exit(answer_all(&output, questions).is_err().into());
-    std::thread::Builder::new().stack_size(STACK_BYTES).spawn::<_, ()>(work)?;
+    let stack_bytes = STACK_BYTES.min(memory_bytes_max as usize / 3);
+    std::thread::Builder::new().stack_size(stack_bytes).spawn::<_, ()>(work)?;
     isolate_thread();
     while read_message(&mut io::stdin().lock(), usize::MAX).is_ok_and(|message| sender.send(message).is_ok()) {}
     Ok(())
@@ -296,9 +302,10 @@ mod tests {
     }
 
     #[test]
-    fn all_children_fit_into_half_of_a_broker_with_at_least_one_gibibyte() {
-        for bytes in (1024..70_000_u64).map(|mebibytes| mebibytes << 20) {
-            let children = (2 + decoders_max(bytes) as u64) * memory_share(bytes) + large_share(bytes);
+    fn all_children_fit_into_half_of_a_broker_with_at_least_256_mebibytes() {
+        for bytes in (256..70_000_u64).map(|mebibytes| mebibytes << 20) {
+            let children =
+                decoders_max(bytes) as u64 * memory_share(bytes) + 2 * parser_share(bytes) + large_share(bytes);
             assert!(children <= bytes / 2, "{children} of {bytes}");
         }
     }

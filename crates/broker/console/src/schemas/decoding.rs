@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::access::Registry;
 use super::child::{Child, Output, Question, Shapes, decoders_max, memory_share};
-use super::parsers::not_started;
+use super::parsers::{OWN_CHILDREN, not_started};
 use crate::context::Context;
 
 /// The number of records that callers should pass at once.
@@ -215,7 +215,9 @@ impl Worker {
             return Ok(outcome);
         }
         if self.permit.is_none() {
-            let waited = Handle::current().block_on(tokio::time::timeout(QUESTION_DURATION_MAX, DECODERS.acquire()));
+            // On a small broker, a decoder takes the place of the large child.
+            let permits = if decoders_max(host::memory_bytes()) == 0 { &OWN_CHILDREN } else { &*DECODERS };
+            let waited = Handle::current().block_on(tokio::time::timeout(QUESTION_DURATION_MAX, permits.acquire()));
             self.permit = waited.or(Err("other requests use the broker's memory for decoding. Try again"))?.ok();
         }
         let crashed = || format!("schema {id} needs too much time or memory. Use `yeoul consume`");

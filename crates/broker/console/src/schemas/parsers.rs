@@ -13,11 +13,11 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use super::child::{Child, Question, large_share, memory_share};
+use super::child::{Child, Question, large_share, parser_share};
 use super::{PATIENCE, in_turn};
 
 static SHARED_CHILDREN: Semaphore = Semaphore::const_new(2);
-static OWN_CHILDREN: Semaphore = Semaphore::const_new(1);
+pub(super) static OWN_CHILDREN: Semaphore = Semaphore::const_new(1);
 const SHARED_DURATION_MAX: Duration = Duration::from_millis(300);
 /// Only CPU time makes a schema invalid, because the load of the machine must not change the verdict.
 const CPU_SECONDS_MAX: u64 = 5;
@@ -55,7 +55,7 @@ pub(crate) async fn encode(source: Source, text: String) -> Result<Vec<u8>, Pars
 
 fn ask_shared<T: DeserializeOwned>(idle: &Arc<Mutex<Idle>>, question: &Question) -> io::Result<Result<T, String>> {
     let child = idle.lock().children.pop();
-    let child = child.map_or_else(|| Child::start(memory_share(host::memory_bytes()), CPU_SECONDS_MAX), Ok)?;
+    let child = child.map_or_else(|| Child::start(parser_share(host::memory_bytes()), CPU_SECONDS_MAX), Ok)?;
     let (answer, _) = child.ask(question, &[], SHARED_DURATION_MAX)?;
     let timer = tokio::spawn(end_when_idle(Arc::clone(idle))).abort_handle();
     let mut idle = idle.lock();

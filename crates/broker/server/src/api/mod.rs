@@ -109,10 +109,8 @@ use crate::network::{
 };
 use crate::node::inspect::INSPECT;
 use crate::node::long_work::{self, LARGE_REQUEST_BYTES};
+use crate::node::memory::MemoryShares;
 use crate::security::access::Access;
-
-/// Each lookup can decompress a whole batch.
-const TIMESTAMP_LOOKUPS_MAX: usize = 4;
 
 /// The state that belongs to the handlers themselves.
 pub(crate) struct ApiState {
@@ -127,7 +125,7 @@ pub(crate) struct ApiState {
 impl Default for ApiState {
     fn default() -> ApiState {
         ApiState {
-            timestamp_lookups: Arc::new(Semaphore::new(TIMESTAMP_LOOKUPS_MAX)),
+            timestamp_lookups: Arc::new(Semaphore::new(MemoryShares::of(host::memory_bytes()).timestamp_lookups)),
             reports: Semaphore::new(report::REPORTS_MAX),
             creation_failures: CreationFailures::default(),
             client_metrics: ClientMetrics::default(),

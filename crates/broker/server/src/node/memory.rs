@@ -35,6 +35,8 @@ pub(crate) struct MemoryShares {
     pub(crate) registry_bytes: usize,
     /// The number of idle connections that can be open.
     pub(crate) connections: usize,
+    /// The number of simultaneous searches by timestamp. Each can hold a decompressed batch, and as much again in its decoder.
+    pub(crate) timestamp_lookups: usize,
 }
 
 impl MemoryShares {
@@ -54,6 +56,7 @@ impl MemoryShares {
             compaction_bytes: share(16, 4, 4096),
             registry_bytes: share(32, 4, 512),
             connections: usize::try_from(memory_bytes / CONNECTION_SHARE).unwrap_or(usize::MAX),
+            timestamp_lookups: (memory_bytes / (1024 * MIB)).clamp(1, 4) as usize,
         }
     }
 }
@@ -96,6 +99,7 @@ mod tests {
                 compaction_bytes,
                 registry_bytes,
                 connections: _,
+                timestamp_lookups: _,
             } = MemoryShares::of(memory * MIB);
             let parts = [journal_queue_bytes, request_bytes, result_bytes, response_bytes, compaction_bytes];
             let sum = tail_bytes + parts.iter().sum::<usize>() as u64;

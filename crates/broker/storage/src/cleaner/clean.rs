@@ -411,7 +411,7 @@ fn locate(segment: &Segment, offset: i64) -> Result<Option<u64>, CleanError> {
 
 /// Adds the keys of a batch. Returns `false` if the map is full. Adds nothing if a record cannot be read.
 fn note_keys(map: &mut OffsetMap, header: &BatchHeader, batch: &[u8], from: i64) -> Result<bool, BatchError> {
-    let (header, payload) = open_batch(header, batch, INFLATED_BYTES_MAX)?;
+    let (header, payload) = open_batch(header, batch, *INFLATED_BYTES_MAX)?;
     let records = RecordRefs::new(header.records_count, &payload);
     records.clone().try_for_each(|record| record.map(drop))?;
     for record in records {

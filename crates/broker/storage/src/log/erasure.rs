@@ -63,7 +63,7 @@ impl Log {
     }
 
     fn erase_stored(&self, erased: &ErasedRecords, batch: &[u8]) -> Result<Option<Bytes>, BatchError> {
-        erased.erase_with_epoch(batch, INFLATED_BYTES_MAX, |header| self.true_epoch(header))
+        erased.erase_with_epoch(batch, *INFLATED_BYTES_MAX, |header| self.true_epoch(header))
     }
 
     /// Filters batches from the tier or another replica, or for them. Can drop an incomplete one at the end. A caller that stores them
@@ -73,7 +73,7 @@ impl Log {
     /// A header is damaged, or a batch that can have an erased record is unreadable.
     pub fn without_erased(&self, records: Bytes) -> Result<Bytes, BatchError> {
         let Some(topic) = self.erased() else { return Ok(records) };
-        let erase = |batch: &[u8]| topic.partitions[&self.id.partition].erase(batch, INFLATED_BYTES_MAX);
+        let erase = |batch: &[u8]| topic.partitions[&self.id.partition].erase(batch, *INFLATED_BYTES_MAX);
         let batches: Vec<_> = remaining(&records, erase).collect::<Result<_, _>>()?;
         let is_unchanged = batches.iter().all(|batch| records.as_ptr_range().contains(&batch.as_ptr()));
         Ok(if is_unchanged { records } else { batches.concat().into() })

@@ -58,7 +58,7 @@ impl Log {
             if segment.max_timestamp()?.map_or(NO_TIMESTAMP, |max| max.timestamp) < timestamp {
                 continue;
             }
-            let found = segment.find_timestamp(timestamp, from, segment.size(), INFLATED_BYTES_MAX);
+            let found = segment.find_timestamp(timestamp, from, segment.size(), *INFLATED_BYTES_MAX);
             if let Some(found) = found.inspect_err(|error| self.suspect_after(error, &segment))? {
                 let (timestamp, offset, leader_epoch) = (found.timestamp, found.offset, found.leader_epoch);
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
@@ -107,7 +107,7 @@ fn find_in(
     wanted: impl Fn(&TimestampOffset) -> bool,
 ) -> Result<Option<TimestampOffset>, StorageError> {
     let corrupt = |error: protocol::records::BatchError| StorageError::Failing(error.to_string().into());
-    let records = records(&batch.bytes, INFLATED_BYTES_MAX).map_err(corrupt)?;
+    let records = records(&batch.bytes, *INFLATED_BYTES_MAX).map_err(corrupt)?;
     let leader_epoch = records.header().partition_leader_epoch;
     for record in records {
         let record = record.map_err(corrupt)?;

@@ -98,8 +98,13 @@ impl Log {
     fn store_producers(&self, path: &Path, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
         let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_stamp());
         let store = || -> Result<(), StorageError> {
+            let mut state = self.destage.lock();
+            // A new log can have the same directory.
+            if self.is_deleted() {
+                return Err(StorageError::Closed);
+            }
             // The journal would restore the directory of a new log, but not the seed in it.
-            self.flush_new_names(&mut self.destage.lock())?;
+            self.flush_new_names(&mut state)?;
             Ok(store_whole(&*self.partition_dir.disk, path, &bytes)?)
         };
         match store() {

@@ -107,7 +107,7 @@ fn rebuild(batch: &Bytes, header: &BatchHeader, wanted: Compressor) -> Result<By
     if header.is_transactional() {
         builder = builder.transactional();
     }
-    for record in records(batch, INFLATED_BYTES_MAX)? {
+    for record in records(batch, *INFLATED_BYTES_MAX)? {
         let record = record?;
         builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }

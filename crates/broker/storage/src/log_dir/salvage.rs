@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use host::{Disk, File, OpenMode};
-use protocol::records::{BatchHeader, ErasedRecords, HEADER_BYTES, verify};
+use protocol::records::{BatchError, BatchHeader, ErasedRecords, HEADER_BYTES, verify};
 
 use crate::log::INFLATED_BYTES_MAX;
 
@@ -84,11 +84,13 @@ impl<'a> Salvage<'a> {
             return Ok(());
         };
         let (erased, batch) = (self.erased, self.bytes(self.position, size)?);
-        match erased.erase(batch, INFLATED_BYTES_MAX) {
+        match erased.erase(batch, *INFLATED_BYTES_MAX) {
             Ok(rest) => {
                 keep(rest.as_deref().unwrap_or(batch));
                 self.has_erased |= rest.is_some();
             }
+            // The batch is valid, so its other records must stay.
+            Err(error @ BatchError::TooLarge { .. }) => return Err(io::Error::new(io::ErrorKind::OutOfMemory, error)),
             Err(_) => self.undecodable_bytes += size as u64,
         }
         self.position += size as u64;

@@ -119,7 +119,11 @@ pub(super) async fn copy_seed(
     };
     let (log, is_witness) = (replica.log(), node.is_witness());
     let store = move || if is_witness { log.store_history(seed) } else { log.prepare_restart(offset, seed) };
-    quorum::spawn_blocking(store).await.ok().and_then(Result::ok).ok_or(ErrorCode::KafkaStorageError)
+    let stored = quorum::spawn_blocking(store).await.unwrap_or(Err(StorageError::Closed));
+    if let Some(error) = stored.as_ref().err().filter(|error| !matches!(error, StorageError::Closed)) {
+        tracing::warn!(%error, "the follower stays out of sync until it can store the producers of the records that it skips");
+    }
+    stored.map_err(|error| error.code())
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.

@@ -54,7 +54,10 @@ pub(crate) async fn seed(node: &Node, broker: i32, id: PartitionId, at: i64) -> 
 pub(crate) fn answer_seed(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
     let encode = || partition.log.seed_at(offset).map(|seed| producer_snapshot::encode(seed, None).into());
-    long_work::run_blocking(encode).map_err(|error| error.code())
+    long_work::run_blocking(encode).map_err(|error| {
+        tracing::warn!(%error, "a follower waits for producers that this node cannot read. Start all brokers, and run `yeoul scrub`");
+        error.code()
+    })
 }
 
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.

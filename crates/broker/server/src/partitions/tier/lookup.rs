@@ -8,7 +8,7 @@ use ::tier::reading::{TimeSearch, aborted_in, end_of_epoch, spans};
 use protocol::ErrorCode;
 use protocol::messages::TierPointer;
 use protocol::records::{BatchError, Batches, records};
-use storage::{INFLATED_BYTES_MAX, Log, NextMessage, OffsetSpec, SliceData, TimestampOffset};
+use storage::{INFLATED_BYTES_MAX, Log, NextMessage, OffsetSpec, ReadError, SliceData, TimestampOffset};
 
 use super::downloads::{Chunk, ChunkSource};
 use super::{TierError, TierReader, TierUse};
@@ -23,7 +23,12 @@ pub(crate) const LAG_DOWNLOADS_MAX: usize = 8;
 impl Partition {
     /// Like [`Log::offset_for_timestamp`], with the offsets of the pointer. [`TierReader::search`] must complete a search by timestamp.
     pub(crate) fn offset_without_store(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, ErrorCode> {
-        let local = self.log.offset_for_timestamp(spec).map_err(|error| error.code())?;
+        let local = self.log.offset_for_timestamp(spec).map_err(|error| {
+            if matches!(error, ReadError::Storage(_)) {
+                tracing::warn!(partition = %self.log.id(), %error, "a search by timestamp failed");
+            }
+            error.code()
+        })?;
         let Some(tier) = self.tier() else { return Ok(local) };
         let (start, end) = (tier.pointer.start, tier.pointer.end);
         let offset = match spec {
@@ -184,7 +189,7 @@ fn search_batches(log: &Log, chunk: &Chunk, mut search: TimeSearch) -> Result<Ti
         if search.wants(header.max_timestamp, start..header.next_offset()) {
             let damaged = |error: BatchError| FormatError::Batch(header.base_offset, error);
             let visible = log.without_erased(chunk.batches.slice_ref(batch)).map_err(damaged)?;
-            for record in records(&visible, INFLATED_BYTES_MAX).map_err(damaged)? {
+            for record in records(&visible, *INFLATED_BYTES_MAX).map_err(damaged)? {
                 let record = record.map_err(damaged)?;
                 search.offer(record.timestamp, record.offset, header.partition_leader_epoch);
             }

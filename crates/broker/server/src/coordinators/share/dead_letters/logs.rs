@@ -44,7 +44,9 @@ pub(super) fn copy_records(reader: TierReader, source: &Partition, letters: &mut
 }
 
 fn copy_batch(header: &BatchHeader, batch: &[u8], letters: &mut LetterBatch) {
-    let Ok((header, payload)) = open_batch(header, batch, INFLATED_BYTES_MAX) else { return };
+    let Ok((header, payload)) = open_batch(header, batch, INFLATED_BYTES_MAX.min(*storage::INFLATED_BYTES_MAX)) else {
+        return;
+    };
     for record in RecordRefs::new(header.records_count, &payload).map_while(Result::ok) {
         letters.offer(header.base_offset.wrapping_add(record.offset_delta.into()), record.key, record.value);
     }
