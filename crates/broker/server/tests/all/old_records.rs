@@ -5,6 +5,8 @@ use std::path::Path;
 use bytes::Bytes;
 use host::sim::SimDisk;
 use net::Sockets;
+use protocol::compression::Compression;
+use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Records};
 
 use crate::support::{Client, batch, fetch, host, produce, sockets, start_on};
@@ -13,8 +15,12 @@ const SEGMENT: &str = "/data/t-0/00000000000000000000.log";
 const BATCHES: usize = 4;
 
 /// Returns `None` if the broker closes the connection.
-async fn read(mut client: Client, offset: usize) -> Option<Result<Bytes, i16>> {
-    let response = client.try_request(&fetch("t", 0, offset as i64, 0), 12).await?;
+async fn read(client: Client, offset: usize) -> Option<Result<Bytes, i16>> {
+    read_in_version(client, offset, 12).await
+}
+
+async fn read_in_version(mut client: Client, offset: usize, version: i16) -> Option<Result<Bytes, i16>> {
+    let response = client.try_request(&fetch("t", 0, offset as i64, 0), version).await?;
     let partition = &response.responses[0].partitions[0];
     Some(match &partition.records {
         Records::Bytes(bytes) if partition.error_code == 0 => Ok(bytes.clone()),
@@ -56,5 +62,39 @@ async fn damage_ends_one_connection_and_then_a_consumer_gets_the_intact_batches_
         for byte in [7, 11, 15, 100_000] {
             check_damage(damaged, byte).await;
         }
+    }
+}
+
+/// Flips the lowest bit of a byte in a batch. Each batch has two records. Returns the number of batches that the first fetch gets.
+async fn first_fetch(damaged: usize, byte: usize, offset: usize, version: i16) -> Option<Result<usize, i16>> {
+    let (disk, sockets) = (SimDisk::new(), sockets());
+    let start = async |seed| start_on(host(&disk, seed), &sockets, Path::new("/data"), 9092).await.expect("a start");
+    let connect = async || Client::on(sockets.connect("localhost:9092").await.expect("the broker listens"));
+    let builder = BatchBuilder::new(0, Compression::None);
+    let batch = builder.append(1_000, None, None, &[]).append(1_000, None, None, &[]).build();
+    let server = start(1).await;
+    let mut client = connect().await;
+    assert_eq!(client.create_topic("t", 1).await, 0);
+    for _ in 0..BATCHES {
+        client.request(&produce("t", 0, batch.clone()), 9).await;
+    }
+    server.stop().await.expect("the disk works");
+    let server = start(2).await;
+    read(connect().await, 0).await.expect("a response").expect("records");
+    disk.flip_bit(Path::new(SEGMENT), 8 * (damaged * batch.len() + byte) as u64).expect("the byte exists");
+    let fetched = read_in_version(connect().await, offset, version).await;
+    server.stop().await.expect("the disk works");
+    Some(fetched?.map(|bytes| bytes.len() / batch.len()))
+}
+
+#[sim::test]
+async fn the_response_for_kafka_go_ends_before_the_damage_at_once() {
+    assert_eq!(first_fetch(2, 65, 0, 10).await, Some(Ok(2)));
+}
+
+#[sim::test]
+async fn a_consumer_within_a_batch_does_not_take_its_lowered_last_offset_for_a_gap() {
+    for damaged in [1, BATCHES - 1] {
+        assert_eq!(first_fetch(damaged, 26, 2 * damaged + 1, 12).await, Some(Err(ErrorCode::KafkaStorageError.code())));
     }
 }

@@ -299,6 +299,20 @@ impl Log {
     }
 }
 
+impl SliceData {
+    /// Verifies the batches in a file without keeping them. After a failure, the next read ends before the damage. Can block on disk I/O.
+    pub fn is_intact(&self) -> bool {
+        let SliceData::File { pages, position, len, check, .. } = self else { return true };
+        let (mut check, end) = (check.clone(), position + *len as u64);
+        let mut pieces = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));
+        let is_intact = pieces.all(|piece| pages.read(piece).is_ok_and(|bytes| check.feed(&bytes).is_ok()));
+        if !is_intact {
+            pages.doubt(*position..end);
+        }
+        is_intact
+    }
+}
+
 pub(super) fn run_from(offset: i64) -> ReadRequest {
     ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd }
 }

@@ -7,6 +7,7 @@ use host::OpenMode;
 use protocol::records::{BatchHeader, Record, records, verify};
 
 use super::index::{Entry, Floor, floor_in_file};
+use super::neighbors::check_count;
 use super::ordered::Ordered;
 use super::scan::Headers;
 use super::{Segment, SegmentError, TimestampOffset};
@@ -107,12 +108,16 @@ impl Segment {
                 Some(hole) => Ordered::at_batch(self, hole.positions.end.min(end), hole.offsets.end, end)?,
                 None => Ordered::at_entry(self, start, end)?,
             };
+        // A batch with a damaged last offset imitates a gap, and no reader would verify that batch.
+        let mut previous = Ok(());
         while let Some((position, header)) = batches.next()? {
             if header.last_offset() >= offset {
-                return Ok(Some(Located { position, header }));
+                let located = Ok(Some(Located { position, header }));
+                return if header.base_offset > offset { previous.and(located) } else { located };
             }
+            previous = check_count(&header).map_err(|fault| self.corrupt(position, fault));
         }
-        Ok(None)
+        if offset < self.next_offset() { previous.map(|()| None) } else { Ok(None) }
     }
 
     /// Returns a range of batches with at most `max_bytes`, starting with the batch that contains `offset`. If `min_one` is set, the first

@@ -689,6 +689,10 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let min_one_batch = bytes_before == 0 && needs_records;
     let request = ReadRequest { offset, max_bytes, min_one_batch, up_to: bounds.up_to };
     let mut read = reader.read(partition, request)?;
+    // kafka-go delivers records while their response still arrives, so the end of the connection would come too late.
+    if bounds.version == empty_batches::KAFKA_GO_VERSION && !read.slice.data.is_intact() {
+        read = reader.read(partition, request)?;
+    }
     let mut bytes = read.slice.data.len();
     if empty_batches::needs_filter(&read, &request, bounds.version) {
         (read, bytes) = empty_batches::filter(reader, partition, read, request, bounds.version)?;

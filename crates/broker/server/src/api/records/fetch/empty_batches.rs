@@ -17,7 +17,7 @@ use crate::partitions::{Partition, PartitionRead};
 /// Consumers with a later version of Fetch get the batches as they are stored.
 const VERSION_MAX: i16 = 11;
 const KAFKAJS_VERSION: i16 = 11;
-const KAFKA_GO_VERSION: i16 = 10;
+pub(super) const KAFKA_GO_VERSION: i16 = 10;
 const KAFKA_PYTHON_VERSION: i16 = 4;
 /// The size of a read in search of records.
 const READ_BYTES: usize = 1024 * 1024;
