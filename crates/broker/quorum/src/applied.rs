@@ -1,7 +1,6 @@
 //! Applies the committed records of the log to the metadata.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use kraft::OffsetAndEpoch;
@@ -171,6 +170,7 @@ pub(crate) fn apply(loader: &mut Loader, value: &Bytes) -> Result<MetadataRecord
 }
 
 /// Reads at least the batch that contains `offset`. Returns nothing if the log does not contain it yet, or no longer.
+/// Fails if a batch from a file is damaged.
 pub(crate) fn read_batches(log: &Log, offset: i64, max_bytes: usize) -> Result<Bytes, StorageError> {
     let read = match log.read(ReadRequest { offset, max_bytes, min_one_batch: true, up_to: ReadLimit::LogEnd }) {
         Ok(read) => read,
@@ -179,14 +179,7 @@ pub(crate) fn read_batches(log: &Log, offset: i64, max_bytes: usize) -> Result<B
         Err(storage::ReadError::OffsetOutOfRange { .. }) => return Ok(Bytes::new()),
     };
     match read.data {
-        SliceData::Empty => Ok(Bytes::new()),
         SliceData::Memory(mut batches) if batches.len() == 1 => Ok(batches.pop().unwrap_or_default()),
-        SliceData::Memory(batches) => Ok(batches.concat().into()),
-        SliceData::File { file, position, len, .. } => {
-            let mut bytes = vec![0; len];
-            let read = file.read_exact_at(&mut bytes, position);
-            read.map_err(|source| StorageError::Io { path: log.dir().to_owned(), source: Arc::new(source) })?;
-            Ok(bytes.into())
-        }
+        data => Ok(log.load(data)?.unwrap_or_default()),
     }
 }

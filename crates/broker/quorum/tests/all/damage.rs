@@ -64,6 +64,15 @@ async fn the_error_for_a_damaged_log_advises_a_replacement_and_warns_of_a_format
 }
 
 #[sim::test]
+async fn a_read_finds_damage_that_is_newer_than_the_start() {
+    let Stopped { disk, segment, positions } = stopped().await;
+    let node = start(host(&disk, 2)).await.unwrap();
+    // The records stay decodable, because this is the first timestamp of their batch.
+    segment.write_all_at(&[1], positions[1] + 27).unwrap();
+    assert!(node.quorum.past_batches(0).is_err_and(|error| error.needs_new_log()));
+}
+
+#[sim::test]
 async fn a_batch_with_a_damaged_offset_is_repaired_or_prevents_the_start() {
     for (batch, offset) in [(0, -9_i64), (1, 2), (2, 1 << 40)] {
         let Stopped { disk, segment, positions } = stopped().await;

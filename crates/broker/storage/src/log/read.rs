@@ -110,7 +110,13 @@ impl Log {
     /// Like [`read_below`](Log::read_below). Where a reader [has failed](Pages::doubt), the result ends before the first damaged batch, and
     /// a read of that batch fails.
     pub(super) fn read_intact(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
-        match self.read_below(request, limit)? {
+        let is_below_tail = self.is_below_tail(request.offset);
+        let data = self.read_below(request, limit)?;
+        let has_offset = matches!(data, SliceData::File { base_offset, .. } if base_offset <= request.offset);
+        if is_below_tail && !has_offset {
+            self.in_segments(|| self.verify_gap(request.offset))?;
+        }
+        match data {
             SliceData::File { pages, position, len, .. } if pages.is_doubted(&(position..position + len as u64)) => {
                 let request = ReadRequest { max_bytes: len.min(RUN_BYTES), ..*request };
                 let max_bytes = self.in_segments(|| self.intact_bytes(self.read_below(&request, limit)?))?;
@@ -118,6 +124,11 @@ impl Log {
             }
             data => Ok(data),
         }
+    }
+
+    fn verify_gap(&self, offset: i64) -> Result<(), SegmentError> {
+        let Some(segment) = self.segment_holding(offset) else { return Ok(()) };
+        segment.verify_gap(offset).inspect_err(|error| self.suspect_after(error, &segment))
     }
 
     /// Returns the size of the batches before the first damaged one. Fails if there are none.

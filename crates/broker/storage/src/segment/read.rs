@@ -4,7 +4,7 @@ use std::io;
 
 use bytes::Bytes;
 use host::OpenMode;
-use protocol::records::{BatchHeader, Record, records, verify};
+use protocol::records::{BatchHeader, Checksum, Record, records, verify};
 
 use super::index::{Entry, Floor, floor_in_file};
 use super::neighbors::check_count;
@@ -14,6 +14,12 @@ use super::{Segment, SegmentError, TimestampOffset};
 use crate::files::names;
 use crate::files::offset_index::OffsetEntry;
 use crate::files::time_index::TimeEntry;
+
+/// Bytes per read of a skipped batch, whose length can be damaged too.
+const SKIPPED_READ_BYTES: usize = 128 * 1024;
+
+/// Checks the batch before a gap in the offsets.
+type GapCheck = fn(&Segment, Located) -> Result<(), SegmentError>;
 
 /// A batch in the log file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,14 +71,34 @@ impl Segment {
     /// # Errors
     /// `Io` if a file is unreadable. `Corrupt` if the search meets a damaged header. A missing or wrong index only makes it slower.
     pub fn locate(&self, offset: i64, end_position: u64) -> Result<Option<Located>, SegmentError> {
+        self.search(offset, end_position, |segment, batch| {
+            check_count(&batch.header).map_err(|fault| segment.corrupt(batch.position, fault))
+        })
+    }
+
+    /// Fails if the offset is in a gap behind a damaged batch, because a lowered last offset imitates a gap.
+    pub(crate) fn verify_gap(&self, offset: i64) -> Result<(), SegmentError> {
+        self.search(offset, self.size(), Segment::verify_skipped).map(drop)
+    }
+
+    /// Verifies the CRC of a batch that a search skips because of its header. No reader would verify it.
+    fn verify_skipped(&self, Located { position, header }: Located) -> Result<(), SegmentError> {
+        let (mut checksum, size) = (Checksum::new(&header), header.size_in_bytes());
+        for start in (0..size).step_by(SKIPPED_READ_BYTES) {
+            checksum.update(&self.read(position + start as u64, SKIPPED_READ_BYTES.min(size - start))?);
+        }
+        checksum.verify().map_err(|fault| self.corrupt(position, fault))
+    }
+
+    fn search(&self, offset: i64, end_position: u64, check: GapCheck) -> Result<Option<Located>, SegmentError> {
         let hint = self.offset_floor(|entry| self.offset_of(entry) <= offset)?;
-        let located = self.scan_for(hint, end_position, offset);
+        let located = self.scan_for(hint, end_position, offset, check);
         // The index may be damaged although the log is not. An entry with this very offset excludes a gap.
         let is_wrong = |entry: OffsetEntry| match &located {
             Ok(located) => self.offset_of(&entry) == offset && located.is_none_or(|it| it.header.base_offset > offset),
             Err(error) => matches!(error, SegmentError::Corrupt { .. }),
         };
-        if hint.is_some_and(is_wrong) { self.scan_for(None, end_position, offset) } else { located }
+        if hint.is_some_and(is_wrong) { self.scan_for(None, end_position, offset, check) } else { located }
     }
 
     /// Returns the leader epoch of the last batch, if it is in memory.
@@ -101,23 +127,32 @@ impl Segment {
         Ok(end_offset)
     }
 
-    fn scan_for(&self, start: Option<OffsetEntry>, end: u64, offset: i64) -> Result<Option<Located>, SegmentError> {
+    fn scan_for(
+        &self,
+        start: Option<OffsetEntry>,
+        end: u64,
+        offset: i64,
+        check: GapCheck,
+    ) -> Result<Option<Located>, SegmentError> {
         let [hole, _] = self.holes_around(offset);
         let mut batches =
             match hole.filter(|hole| start.is_none_or(|entry| u64::from(entry.position) < hole.positions.end)) {
                 Some(hole) => Ordered::at_batch(self, hole.positions.end.min(end), hole.offsets.end, end)?,
                 None => Ordered::at_entry(self, start, end)?,
             };
-        // A batch with a damaged last offset imitates a gap, and no reader would verify that batch.
-        let mut previous = Ok(());
+        let (mut previous, mut found) = (None, None);
         while let Some((position, header)) = batches.next()? {
             if header.last_offset() >= offset {
-                let located = Ok(Some(Located { position, header }));
-                return if header.base_offset > offset { previous.and(located) } else { located };
+                found = Some(Located { position, header });
+                break;
             }
-            previous = check_count(&header).map_err(|fault| self.corrupt(position, fault));
+            previous = Some(Located { position, header });
         }
-        if offset < self.next_offset() { previous.map(|()| None) } else { Ok(None) }
+        let gap_end = found.map_or_else(|| self.next_offset(), |batch| batch.header.base_offset);
+        if let Some(previous) = previous.filter(|_| offset < gap_end) {
+            check(self, previous)?;
+        }
+        Ok(found)
     }
 
     /// Returns a range of batches with at most `max_bytes`, starting with the batch that contains `offset`. If `min_one` is set, the first
@@ -216,7 +251,7 @@ impl Segment {
     /// Returns the first record at or after `from_offset` with at least this timestamp.
     ///
     /// # Errors
-    /// Those of [`locate`](Segment::locate). Also `Corrupt` if the records of a matching batch cannot be decoded within
+    /// Those of [`locate`](Segment::locate). Also `Corrupt` if the search passes a damaged batch, or cannot decode a matching one within
     /// `inflated_bytes_max`.
     pub fn find_timestamp(
         &self,
@@ -231,6 +266,7 @@ impl Segment {
         let mut headers = Ordered::at_batch(self, start.position, start.header.base_offset, end_position)?;
         while let Some((position, header)) = headers.next()? {
             if header.max_timestamp < timestamp || header.last_offset() < from_offset {
+                self.verify_skipped(Located { position, header })?;
                 continue;
             }
             let wanted = |record: &Record| record.timestamp >= timestamp && record.offset >= from_offset;
@@ -314,6 +350,13 @@ impl Segment {
         let indexed = match self.time_floor(|_| true)? {
             Some(last) => match self.max_behind(&last, size, size) {
                 Err(SegmentError::Corrupt { .. }) => None,
+                Ok(None) => {
+                    // Only an intact batch proves that the entry is wrong.
+                    if let Some(batch) = self.locate(self.time_offset(&last), size)? {
+                        self.verify_skipped(batch)?;
+                    }
+                    None
+                }
                 max => max?,
             },
             None => None,

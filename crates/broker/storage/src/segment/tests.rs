@@ -545,3 +545,17 @@ fn a_flipped_bit_in_an_offset_index_hides_no_record() {
         }
     }
 }
+
+#[test]
+fn a_search_by_time_does_not_skip_a_batch_with_a_lowered_timestamp() {
+    let (bench, all) = (Bench::new(), batches(0, 20, 900));
+    let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
+    fill(&segment, &all);
+    segment.seal().unwrap();
+    for damaged in [10, 19] {
+        segment.log_file().unwrap().write_all_at(&[0; 8], damaged * all[0].len() as u64 + 35).unwrap();
+    }
+    assert!(matches!(segment.find_timestamp(1_100, 0, segment.size(), CAP), Err(SegmentError::Corrupt { .. })));
+    let sealed = Segment::sealed(bench.partition_dir.clone(), 0, segment.size(), 60);
+    assert!(matches!(sealed.max_timestamp(), Err(SegmentError::Corrupt { .. })));
+}

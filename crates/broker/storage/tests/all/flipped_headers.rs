@@ -557,3 +557,19 @@ fn a_rebuilt_epoch_file_has_the_epochs_behind_a_damaged_length() {
         assert_eq!(starts, [(4, 0), (5, 3), (6, 4)], "{bit:?}");
     }
 }
+
+#[sim::test]
+fn a_reader_crosses_a_gap_only_behind_an_intact_batch() {
+    let stopped = Stopped::after(id("t", 0), |dir, log| {
+        fetch(log, &WITH_GAPS);
+        dir.close().unwrap();
+    });
+    let (dir, log, _) = stopped.start();
+    let read = |offset| log.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::LogEnd });
+    assert!([2, 5].into_iter().all(|offset| read(offset).is_ok()));
+    // A wrong checksum is the only sign of a lowered last offset.
+    stopped.flip(1, (100, 0));
+    stopped.flip(2, (100, 0));
+    assert_eq!([2, 5, 10].map(|offset| read(offset).is_ok()), [false, false, true]);
+    assert!(dir.next_suspect().is_some());
+}

@@ -143,10 +143,11 @@ impl Partition {
                     if self.model.may_hide(header.base_offset, segment_bases) {
                         found.unreadable.insert(header.base_offset);
                     } else {
-                        // A read in a gap fails at the damaged batch after it. `check_complete` verifies the gap.
-                        let precedes_damage = self.model.damaged.iter().any(|damaged| damaged.base_offset > offset);
+                        // A read in a gap fails at a damaged batch on either side. `check_complete` verifies the gap.
+                        let last_read = found.batches.last().map_or(-1, |batch| self::header(batch).base_offset);
+                        let borders_damage = self.model.damaged.iter().any(|damaged| damaged.base_offset > last_read);
                         assert!(
-                            self.config.compacted && precedes_damage,
+                            self.config.compacted && borders_damage,
                             "{}: cannot read at {offset}: {error}",
                             self.id
                         );
