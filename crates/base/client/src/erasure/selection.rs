@@ -196,11 +196,14 @@ impl Selection {
         let named = || earlier.iter().filter(|entry| entry.timestamp != UNSEEN);
         let offsets: BTreeSet<_> = named().map(|it| (it.partition, it.offset)).collect();
         let rows: BTreeSet<_> = named().map(|it| (it.partition, it.offset, it.timestamp)).collect();
+        // The erasures of other keys have the same entry for all keys, and this receipt must not complete without it.
+        let mut keys = self.records.iter().filter(|it| it.kind == Kind::Unseen && it.entry.key_hash != ALL_KEYS);
+        let has_same_key = keys.any(|it| earlier.contains(&it.entry));
         let before = self.records.len() + self.missing.len();
         self.missing.retain(|place| !offsets.contains(place));
         self.records.retain(|Selected { entry, kind, .. }| match kind {
             Kind::NotInLog | Kind::Replaced => !rows.contains(&(entry.partition, entry.offset, entry.timestamp)),
-            Kind::Unseen => !earlier.contains(entry),
+            Kind::Unseen if has_same_key => !earlier.contains(entry),
             _ => true,
         });
         self.records.len() + self.missing.len() < before

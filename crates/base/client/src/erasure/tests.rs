@@ -265,3 +265,11 @@ fn a_key_covers_each_deleted_record_but_no_readable_record_and_no_row_of_another
 fn a_missing_batch_shows_that_a_topic_was_compacted_earlier() {
     assert_eq!(found(select_in(0..19, topic(false, false), key("absent"))), [(18, Unseen, true)]);
 }
+
+#[test]
+fn only_an_earlier_erasure_of_the_same_key_replaces_the_entry_for_all_keys() {
+    let [mut same, mut other] = ["absent", "other"].map(|name| select(topic(false, false), key(name)).unwrap());
+    let earlier = Vec::from_iter(same.records.iter().map(|it| it.entry.clone()));
+    assert_eq!((other.subtract(&earlier), other.records.len()), (false, 2));
+    assert_eq!((same.subtract(&earlier), same.records.len()), (true, 0));
+}
