@@ -45,13 +45,15 @@ pub struct Reader {
     topic: Topic,
     /// Empty if the leaders must be requested again.
     partitions: Vec<Partition>,
+    /// Whether each partition has at least three replicas, so that one node's old files cannot change its history.
+    is_replicated: bool,
     /// The shortest duration of a fetch so far.
     round_trip: Duration,
 }
 
 impl Reader {
     pub fn new(cluster: Cluster, topic: Topic) -> Reader {
-        Reader { cluster, topic, partitions: Vec::new(), round_trip: Duration::MAX }
+        Reader { cluster, topic, partitions: Vec::new(), is_replicated: false, round_trip: Duration::MAX }
     }
 
     async fn refresh(&mut self) -> Result<()> {
@@ -71,6 +73,7 @@ impl Reader {
         if found.topic_id != self.topic.id {
             return Err(LakeError::Recreated);
         }
+        self.is_replicated = found.partitions.iter().all(|it| it.replica_nodes.len() >= 3);
         self.partitions = self.cluster.partitions(&self.topic.name, false).await?;
         Ok(())
     }
@@ -169,7 +172,7 @@ impl Reader {
         if found.confirmed < last_end {
             found = self.compare(leader, Comparison::new(partition, log_start, oldest, found.end), cursor).await?;
         }
-        cursor.conclude(&found)?;
+        cursor.conclude(&found, self.is_replicated)?;
         cursor.compared.insert(partition, leader.clone());
         Ok(())
     }

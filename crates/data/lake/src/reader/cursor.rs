@@ -107,7 +107,9 @@ impl Cursor {
     }
 
     /// Applies a finished comparison. Fails with `Truncated` if that moves the position back.
-    pub fn conclude(&mut self, comparison: &Comparison) -> Result<()> {
+    ///
+    /// A replicated log survives a node with old files, so a batch that is merely missing raises no doubt there.
+    pub fn conclude(&mut self, comparison: &Comparison, is_replicated: bool) -> Result<()> {
         let Comparison { partition, confirmed, end, .. } = *comparison;
         let position = self.position(partition).offset;
         let unconfirmed = confirmed..position;
@@ -118,7 +120,7 @@ impl Cursor {
             self.progress.lose(partition, unconfirmed);
             return self.rewind(partition, Position { epoch: -1, offset: end });
         }
-        if self.fingerprints.bounds(partition).is_some_and(|[.., last_end]| confirmed < last_end) {
+        if !is_replicated && self.fingerprints.bounds(partition).is_some_and(|[.., last_end]| confirmed < last_end) {
             let ranges = self.progress.unconfirmed.entry(partition).or_default();
             ranges.push(unconfirmed);
             ranges.dedup();
@@ -353,7 +355,7 @@ mod tests {
         cursor.add(PartitionData { records: Records::Bytes(builder.build()), ..PartitionData::default() }).unwrap();
         assert_eq!(cursor.unread_timestamp(0), Some(10));
         assert_eq!([-1, 3, 1].map(|offset| cursor.first_unread(0, offset)), [3, 3, 1]);
-        assert!(matches!(cursor.conclude(&Comparison::new(0, 0, 0, 1)), Err(LakeError::Truncated(0))));
+        assert!(matches!(cursor.conclude(&Comparison::new(0, 0, 0, 1), false), Err(LakeError::Truncated(0))));
         let is_lost = |(offset, timestamp)| cursor.progress.losses.can_include(0, offset, timestamp);
         assert_eq!([(0, 5), (1, 9), (2, 7), (2, 10), (3, 7)].map(is_lost), [true, true, true, false, false]);
         assert_eq!(cursor.position(0).offset, 1);

@@ -37,7 +37,7 @@ fn after(log: impl Into<Bytes>) -> Cursor {
 fn compare(cursor: &mut Cursor, log: &[u8]) -> (i64, bool) {
     let mut comparison = Comparison::new(0, 0, 0, cursor.position(0).offset);
     comparison.add(log, &cursor.fingerprints);
-    let _ = cursor.conclude(&comparison);
+    let _ = cursor.conclude(&comparison, false);
     (cursor.position(0).offset, !cursor.progress.has_missed_history)
 }
 
@@ -58,6 +58,13 @@ fn removed_batches_are_no_loss_but_leave_the_offsets_after_the_last_known_batch_
         assert!(cursor.progress.losses.is_empty());
         assert_eq!(cursor.progress.unconfirmed.get(&0).map(|it| it[0].clone()), unconfirmed);
     }
+}
+
+#[test]
+fn a_replicated_log_needs_no_batch_that_confirms_its_history() {
+    let mut cursor = after(log("abcd"));
+    assert!(cursor.conclude(&Comparison::new(0, 0, 0, 4), true).is_ok());
+    assert!(cursor.progress.unconfirmed.is_empty());
 }
 
 #[test]
