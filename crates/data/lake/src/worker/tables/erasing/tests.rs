@@ -279,8 +279,9 @@ async fn a_table_without_a_reader_loses_the_older_rows_of_a_key_at_any_offset() 
 #[tokio::test]
 async fn a_key_loses_its_rows_in_a_partition_that_the_topic_no_longer_has() {
     let mut lake = Lake::new().await;
-    lake.commit(vec![Row { partition: 1, ..row(0, 1, b"k", "{}") }]).await;
-    let mut progress = lake.tables.progress();
+    let rows = vec![Row { partition: 1, ..row(0, 1, b"k", "{}") }];
+    let mut progress = Progress { topic_id: TOPIC_ID.to_string(), ..Progress::default() };
+    lake.tables.stage(rows, &progress.topic_id, &Settings::default()).await.unwrap();
     progress.lose(1, 0..1);
     lake.tables.commit(&progress, &Settings::default()).await.unwrap();
     lake.erase(vec![entry(0, UNSEEN, Some(b"k"))]).await;
