@@ -317,7 +317,6 @@ def cold():
             case.create(1, archive)
             case.write(1000, archive, bytes(100_000))
         case.write(800, value=bytes(100_000))
-        broker.restart()
         evict_segments(broker.data)
         others = [case.member(topic=archive, settings={"group.id": f"export-{archive}", "client.id": "export"}) for archive in archives]
         case.keep_writing(15, lambda _: {"value": bytes(100_000)})

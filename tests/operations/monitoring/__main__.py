@@ -177,7 +177,8 @@ def late_groups():
         for _ in range(count):
             producer.produce("late", bytes(value_bytes), partition=0)
         check(producer.flush(ANSWER_SECONDS) == 0, "the broker does not accept the records")
-        broker.restart()
+        broker.stop()
+        broker.start()
         read, total = read_four_times()
         check(read < size / 2 and total["page_cache_bytes"] > 3.5 * size, f"{read} bytes from disk after a restart: {total}")
         evict_segments(broker.data)
