@@ -10,6 +10,9 @@ use std::time::Duration;
 const TURN_BYTES: usize = 128 * 1024;
 /// Reads are limited until this long after the last journal write.
 const PRODUCING: Duration = Duration::from_millis(500);
+/// A slow write extends that time to three times its duration, up to this limit. Otherwise the turns would end during the next write, and the
+/// unlimited reads would keep each write slow.
+const PRODUCING_MAX: Duration = Duration::from_secs(30);
 /// Larger journal writes are slow anyway, so their duration is ignored.
 const SMALL_WRITE_BYTES: u64 = 64 * 1024;
 /// Journal writes are slow if they take this many times as long as without reads.
@@ -20,8 +23,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(5);
 /// The measured durations of journal writes.
 #[derive(Debug, Default)]
 pub(crate) struct ColdPace {
-    /// When the last write ended.
-    written: Option<Duration>,
+    /// The end of the turns, unless another write follows.
+    producing_until: Duration,
     /// The shortest duration of a small write. Rises slowly if writes stay slower.
     best: Option<Duration>,
     /// The recent average duration of small writes.
@@ -31,7 +34,8 @@ pub(crate) struct ColdPace {
 impl ColdPace {
     /// Records a journal write that ended at `now`, by the monotonic clock.
     pub(crate) fn note(&mut self, now: Duration, bytes: u64, took: Duration) {
-        self.written = Some(now);
+        let period = (3 * took).clamp(PRODUCING, PRODUCING_MAX);
+        self.producing_until = self.producing_until.max(now + period);
         if bytes > SMALL_WRITE_BYTES {
             return;
         }
@@ -52,7 +56,7 @@ impl ColdPace {
     }
 
     fn is_producing(&self, now: Duration) -> bool {
-        self.written.is_some_and(|written| now.saturating_sub(written) < PRODUCING)
+        now < self.producing_until
     }
 }
 
@@ -70,6 +74,13 @@ mod tests {
             pace.note(now, 4096, took);
         }
         now
+    }
+
+    #[test]
+    fn the_turns_outlast_the_write_that_follows_a_slow_one() {
+        let mut pace = ColdPace::default();
+        let now = after(&mut pace, Duration::ZERO, 1, 2_000 * MILLI);
+        assert_eq!([3_000, 6_000].map(|millis| pace.turn_bytes(now + millis * MILLI)), [Some(TURN_BYTES), None]);
     }
 
     #[test]
