@@ -6,6 +6,7 @@ use std::sync::Arc;
 use protocol::records::{BatchHeader, Batches};
 
 use super::leadership::Role;
+use super::read::Load;
 use super::{Appended, Log, Writer};
 use crate::producers::EarlierBatches;
 use crate::{AppendError, StorageError};
@@ -80,7 +81,7 @@ impl Log {
         const READ_COST_BYTES: usize = 4096;
         let (mut headers, mut next) = (Vec::new(), offsets.start);
         while next < offsets.end {
-            let run = self.read_run(next, offsets.end)?.unwrap_or_default();
+            let run = self.read_whole_run(next, offsets.end, Load::Verified)?.unwrap_or_default();
             let Some(rest) = budget.checked_sub(run.len() + READ_COST_BYTES) else { return Ok(None) };
             *budget = rest;
             let (known, read) = (headers.len(), Batches::new(&run).map_while(Result::ok).map(|(header, _)| header));

@@ -19,7 +19,13 @@ const SMALL: usize = 100;
 const LARGE: usize = 2_000;
 
 fn start(disk: &SimDisk, has_peers: bool) -> Result<Arc<LogDir>, StorageError> {
-    let options = LogDirOptions { large_write_bytes: Some(LARGE), has_peers, ..small_options() };
+    let options = LogDirOptions {
+        large_write_bytes: Some(LARGE),
+        has_peers,
+        journal_bytes_min: 256 << 10,
+        checkpoint_bytes: 1 << 20,
+        ..small_options()
+    };
     LogDir::open(scheduled_host(disk, 1), DIR.as_ref(), options).map(|(dir, _)| dir)
 }
 
