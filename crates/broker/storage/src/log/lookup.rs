@@ -55,8 +55,7 @@ impl Log {
         // Read the tail first: batches evicted after this point are already in segments.
         let in_tail = self.in_tail(|batch| batch.max_timestamp >= timestamp);
         for segment in self.segments_from(from) {
-            let max = segment.max_timestamp().inspect_err(|error| self.suspect_after(error, &segment))?;
-            if max.map_or(NO_TIMESTAMP, |max| max.timestamp) < timestamp {
+            if segment.is_older_than(timestamp, from).inspect_err(|error| self.suspect_after(error, &segment))? {
                 continue;
             }
             let found = segment.find_timestamp(timestamp, from, segment.size(), *INFLATED_BYTES_MAX);
@@ -96,7 +95,8 @@ impl Log {
         let in_tail = self.in_tail(|batch| batch.last_offset >= from && has_records(batch));
         let mut max = in_tail.iter().map(|batch| batch.max_timestamp).max();
         for segment in self.segments_from(from) {
-            let known = segment.max_timestamp().inspect_err(|error| self.suspect_after(error, &segment))?;
+            let known = segment.max_timestamp().and_then(|known| segment.verify_times(start).map(|()| known));
+            let known = known.inspect_err(|error| self.suspect_after(error, &segment))?;
             max = max.max(known.map(|known| known.timestamp));
         }
         self.first_from(from, max.unwrap_or(NO_TIMESTAMP))

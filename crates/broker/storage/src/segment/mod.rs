@@ -26,6 +26,7 @@ mod saved;
 mod scan;
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -171,6 +172,8 @@ struct State {
     first_timestamp: Option<i64>,
     /// `None` if there is no batch with a timestamp, or the segment was not searched yet.
     max_timestamp: Option<TimestampOffset>,
+    /// The positions of the batches whose unverified headers have determined `max_timestamp`.
+    unverified_times: Range<u64>,
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
     transactions: TransactionIndex,
@@ -198,6 +201,7 @@ impl State {
             bytes_since_index: 0,
             first_timestamp: None,
             max_timestamp: None,
+            unverified_times: 0..0,
             offsets: SparseIndex::default(),
             times: SparseIndex::default(),
             transactions: TransactionIndex::empty(),
@@ -226,6 +230,11 @@ impl State {
         self.next_offset = batch.next_offset();
         self.last_batch = Some(LastBatch::at(position, batch));
         position
+    }
+
+    fn add_unverified_times(&mut self, added: Range<u64>) {
+        let Range { start, end } = self.unverified_times;
+        self.unverified_times = if start < end { start.min(added.start)..end.max(added.end) } else { added };
     }
 
     fn note_timestamp(&mut self, batch: &BatchHeader) {

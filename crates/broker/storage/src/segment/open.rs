@@ -144,6 +144,7 @@ impl Segment {
             // The batch of the last index entry is read first. It gets no second entry, because no bytes precede it.
             self.state.write().append(self.base_offset, &header, index_interval_bytes);
         }
+        self.state.write().add_unverified_times(start..end_position);
         // A damaged first batch must not prevent reads of the others.
         let first = match Headers::new(self, 0, end_position)?.next() {
             Err(SegmentError::Corrupt { .. }) => None,

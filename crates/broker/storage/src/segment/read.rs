@@ -369,6 +369,30 @@ impl Segment {
         Ok(max)
     }
 
+    /// Returns whether a search from this offset on can skip the segment. Fails if damage can have lowered the largest timestamp.
+    pub(crate) fn is_older_than(&self, timestamp: i64, from_offset: i64) -> Result<bool, SegmentError> {
+        if self.max_timestamp()?.map_or(-1, |max| max.timestamp) >= timestamp {
+            return Ok(false);
+        }
+        self.verify_times(from_offset).map(|()| true)
+    }
+
+    /// Verifies the batches whose headers have determined the largest timestamp, once. Omits those below the log start offset.
+    pub(crate) fn verify_times(&self, from_offset: i64) -> Result<(), SegmentError> {
+        let positions = self.state.read().unverified_times.clone();
+        if positions.is_empty() {
+            return Ok(());
+        }
+        let mut headers = Headers::new(self, positions.start, positions.end.min(self.size()))?;
+        while let Some((position, header)) = headers.next()? {
+            if header.last_offset() >= from_offset {
+                self.verify_skipped(Located { position, header })?;
+            }
+        }
+        self.state.write().unverified_times = 0..0;
+        Ok(())
+    }
+
     /// Returns the largest timestamp before `position`, given the last time index entry. Also reads the batches after that entry, because
     /// the end of the index can be lost, and retention depends on the result. Returns `None` if the log contradicts the entry.
     pub(super) fn max_behind(
@@ -433,6 +457,7 @@ impl Segment {
                 max = Some(TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() });
             }
         }
+        self.state.write().add_unverified_times(start..end);
         Ok(max)
     }
 

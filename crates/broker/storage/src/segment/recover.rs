@@ -269,7 +269,10 @@ impl Segment {
                 }
             };
             sink(&header, bytes);
-            self.append(&header, index_interval_bytes);
+            let position = self.append(&header, index_interval_bytes);
+            if is_damaged {
+                self.state.write().add_unverified_times(position..position + header.size_in_bytes() as u64);
+            }
             neighbors.pass(&header);
             recovery.batches += 1;
             recovery.damaged_batches += u64::from(is_damaged);

@@ -470,7 +470,7 @@ fn an_incomplete_segment_needs_recovery() {
 
 #[test]
 fn an_idle_segment_needs_little_memory() {
-    assert!(size_of::<Segment>() <= 416, "{} bytes", size_of::<Segment>());
+    assert!(size_of::<Segment>() <= 432, "{} bytes", size_of::<Segment>());
 }
 
 #[test]
@@ -558,4 +558,21 @@ fn a_search_by_time_does_not_skip_a_batch_with_a_lowered_timestamp() {
     assert!(matches!(segment.find_timestamp(1_100, 0, segment.size(), CAP), Err(SegmentError::Corrupt { .. })));
     let sealed = Segment::sealed(bench.partition_dir.clone(), 0, segment.size(), 60);
     assert!(matches!(sealed.max_timestamp(), Err(SegmentError::Corrupt { .. })));
+}
+
+#[test]
+fn a_search_by_time_does_not_skip_a_segment_whose_largest_timestamp_was_lowered_before_a_start() {
+    let (bench, all) = (Bench::new(), batches(0, 20, 900));
+    let segment = Segment::create(bench.partition_dir.clone(), 0, 0).unwrap();
+    fill(&segment, &all);
+    segment.seal().unwrap();
+    assert!(bench.open(0).is_older_than(2_000, 0).unwrap());
+    segment.log_file().unwrap().write_all_at(&[0; 8], 19 * all[0].len() as u64 + 35).unwrap();
+    let check = |started: Segment| {
+        assert!(!started.is_older_than(1_100, 0).unwrap());
+        assert!(matches!(started.is_older_than(1_190, 0), Err(SegmentError::Corrupt { .. })));
+    };
+    check(bench.open(0));
+    check(bench.recover(0, 60).0);
+    check(Segment::sealed(bench.partition_dir.clone(), 0, segment.size(), 60));
 }
