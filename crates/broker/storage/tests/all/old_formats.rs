@@ -25,7 +25,7 @@ fn disk() -> SimDisk {
     drop(running);
     let dir = Path::new(DIR).join("t-0");
     for entry in disk.list(&dir).expect("the partition has a directory") {
-        if entry.name.starts_with('0') {
+        if entry.name.starts_with('0') || entry.name == storage::files::leader_epochs::NAME {
             disk.remove_file(&dir.join(entry.name)).expect("the file exists");
         }
     }
