@@ -75,7 +75,7 @@ def recreate(home):
 
 
 def retry_removed(home):
-    """A broker is away while its leader deletes or compacts batches. It then leads, also after a crash."""
+    """A broker is away while its leader deletes or compacts batches. It then leads, also after a crash that damages its snapshots."""
     with Cluster(home, properties={"log.cleaner.backoff.ms": 100, "auto.leader.rebalance.enable": "false"}) as cluster:
         deleted = Topic(cluster, "deleted", [1, 2, 3])
         passed = Topic(cluster, "passed", [1, 2, 3])
@@ -93,7 +93,7 @@ def retry_removed(home):
         expect(deleted.delete_records(BATCHES))
         compacted.write("new", "newer", "newest", key="k")
         cluster.until(lambda: compacted.records()[0].offset >= BATCHES, "the cleaner removes the records")
-        for _ in range(2):
+        for is_damaging in (False, True, False):
             for topic in (deleted, compacted):
                 topic.restore_preferred_leader()
                 send(topic)
@@ -102,4 +102,7 @@ def retry_removed(home):
             for sequence, error in enumerate(["REQUEST_TIMED_OUT", *["DUPLICATE_SEQUENCE_NUMBER"] * 9, "NONE"]):
                 expect(passed.at_leader(lambda node, sequence=sequence: passed.produce(node, "old", producer=(7, 0, sequence))), error)
             cluster[1].kill()
+            for path in directory_of(cluster[1], "deleted", 0).iterdir():
+                if is_damaging and path.suffix in (".snapshot", ".seed"):
+                    path.write_bytes(bytes(path.stat().st_size))
             deleted.leader()

@@ -20,7 +20,7 @@ use super::{CleanError, CleanerSettings};
 use crate::files::names;
 use crate::log::{INFLATED_BYTES_MAX, Inactive, Log, Scan};
 use crate::log_dir::LogDir;
-use crate::segment::{Segment, SegmentError};
+use crate::segment::{Segment, SegmentError, remedy};
 use crate::{StorageError, TopicIdPartition};
 
 /// The result of a cleaning.
@@ -359,7 +359,7 @@ impl Cleaning<'_> {
         let mut is_same = true;
         reader.read(segment, 0, self.pace, &mut |ReadBatch { header, bytes }| {
             let (outcome, index_entry) = filter.filter(&header, bytes).unwrap_or_else(|fault| {
-                UnreadableBatches::add(unreadable, header.base_offset, &fault);
+                UnreadableBatches::add(unreadable, header.base_offset, &format!("{fault}{}", remedy(&fault)));
                 (Outcome::Unchanged, filter.pass_damaged(&header))
             });
             if filter.is_contradicted() {

@@ -18,6 +18,7 @@ mod export;
 mod fetched;
 mod flush;
 mod gaps;
+mod history;
 mod holes;
 mod late_retry;
 mod leadership;

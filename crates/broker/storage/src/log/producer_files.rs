@@ -83,9 +83,7 @@ impl Log {
         // A snapshot above a running truncation would displace the one that the truncation needs.
         let kept_end = self.offsets.truncating_to().unwrap_or(i64::MAX);
         for snapshot in due.into_iter().filter(|snapshot| snapshot.at_roll || snapshot.offset <= kept_end) {
-            if !self.has_first_snapshot(snapshot.offset) {
-                snapshot.store(&self.partition_dir)?;
-            }
+            self.store_snapshot(&snapshot)?;
             if !snapshot.at_roll {
                 self.keep_snapshot(&mut state, snapshot.offset);
             }
@@ -93,10 +91,15 @@ impl Log {
         Ok(())
     }
 
-    /// Whether the log starts with a snapshot at this offset. A write without a flush could lose it, and no batches restore it.
-    fn has_first_snapshot(&self, offset: i64) -> bool {
+    /// No batches restore the snapshot at the log's start, so a crash must not tear that one.
+    fn store_snapshot(&self, snapshot: &PendingSnapshot) -> Result<(), StorageError> {
+        let (dir, offset) = (&self.partition_dir, snapshot.offset);
         let is_first = self.segments.read().first().is_some_and(|first| first.base_offset() == offset);
-        is_first && self.partition_dir.load_snapshot(offset).is_some()
+        match is_first {
+            true if dir.load_snapshot(offset).is_some() => Ok(()),
+            true if offset > 0 => Ok(store_whole(&*dir.disk, &snapshot_path(dir, offset), &snapshot.encode(dir))?),
+            _ => snapshot.store(dir),
+        }
     }
 
     /// Keeps the last two snapshots that do not belong to a segment. A start needs the older one until the recovery point of the newer one
@@ -246,16 +249,24 @@ pub(super) fn newest_snapshot(
     segments: &[Arc<Segment>],
     is_compacted: bool,
 ) -> Option<(i64, Producers)> {
-    let mut deleted = Vec::new();
+    let with_history = |offset: i64, entries: &[ProducerEntry]| {
+        let mut producers = Producers::from_snapshot(entries);
+        producers.add_history(&partition_dir.load_history(offset));
+        (offset, producers)
+    };
+    let (start, mut deleted) = (*within.start(), Vec::new());
     for offset in offsets.iter().rev().filter(|offset| within.contains(offset)) {
         let Some(entries) = partition_dir.load_snapshot(*offset) else { continue };
         // Retention and the tier also remove the first batch of a transaction, and then only the snapshot knows its producer.
         if !is_compacted || is_current(&entries, *offset, segments) {
-            return Some((*offset, Producers::from_snapshot(&entries)));
+            return Some(with_history(*offset, &entries));
         }
-        deleted = sequences_below(entries, *within.start());
+        deleted = sequences_below(entries, start);
     }
-    (!deleted.is_empty()).then(|| (*within.start(), Producers::from_snapshot(&deleted)))
+    if start > 0 && producer_snapshot::load(&*partition_dir.disk, &snapshot_path(partition_dir, start)).is_err() {
+        partition_dir.lose_history();
+    }
+    Some(with_history(start, &deleted)).filter(|(_, producers)| producers.entry_count() > 0)
 }
 
 /// Returns whether the log still has the markers of the transactions that are open at an offset, if they have ended. Apache Kafka can

@@ -125,6 +125,7 @@ impl Log {
         }
         if let Err(error) = self.keep_producers_at(plan.start) {
             tracing::warn!(log = %self.id, %error, "cannot restore a producer snapshot before its records leave the disk");
+            self.reserve_snapshot(plan.start);
         }
         self.submit_start(plan.start)
     }
@@ -182,6 +183,7 @@ impl Log {
         let start = plan.start.min(self.recovery_point());
         let bases: Vec<i64> = self.segments.read().iter().map(|segment| segment.base_offset()).collect();
         if let Some(base) = bases.into_iter().rev().find(|base| *base <= start) {
+            self.reserve_snapshot(base);
             self.raise_start(base);
         }
         self.drop_segments_below_start()

@@ -11,11 +11,8 @@ use super::Log;
 use super::producer_files::{PendingSnapshot, snapshot_path};
 use crate::files::producer_snapshot;
 use crate::files::{load_whole, names, store_whole};
-use crate::producers::{Producers, sequences_below};
+use crate::producers::Producers;
 use crate::{AppendError, ProducerEntry, StorageError};
-
-/// The file of [`Log::store_history`].
-const HISTORY: &str = "history.seed";
 
 /// What the metadata allows retention to delete. Both offsets are 0 after a start.
 #[derive(Default)]
@@ -53,7 +50,7 @@ impl Log {
     /// Returns the seed for a replica that starts at `offset`: the earlier batches that their producers can still retry. Blocks on disk I/O.
     ///
     /// # Errors
-    /// A segment or the [history](Log::store_history) is unreadable.
+    /// A segment is unreadable.
     pub fn seed_at(&self, offset: i64) -> Result<Vec<ProducerEntry>, StorageError> {
         let mut producers = self.writer.lock().producers.clone();
         // The replica may never get the uncommitted batches, and would then not know their producer.
@@ -61,8 +58,7 @@ impl Log {
             producers = self.rebuild_producers(offset)?;
         }
         let mut producers = Producers::from_snapshot(&producers.to_seed(offset));
-        let history = producer_snapshot::load(&*self.partition_dir.disk, &self.dir().join(HISTORY))?;
-        producers.add_history(&sequences_below(history.unwrap_or_default(), offset));
+        producers.add_history(&self.partition_dir.load_history(offset));
         Ok(producers.to_seed(offset))
     }
 
@@ -86,16 +82,7 @@ impl Log {
         Err(error)
     }
 
-    /// Stores the producers of the committed records that a witness skips. Only [`seed_at`](Log::seed_at) needs them, because a witness
-    /// serves no producer. Blocks on disk I/O.
-    ///
-    /// # Errors
-    /// A disk error.
-    pub fn store_history(&self, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        self.store_producers(&self.dir().join(HISTORY), producers)
-    }
-
-    fn store_producers(&self, path: &Path, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
+    pub(super) fn store_producers(&self, path: &Path, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
         let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_stamp());
         let store = || -> Result<(), StorageError> {
             let mut state = self.destage.lock();
@@ -118,9 +105,6 @@ impl Log {
     pub(super) fn seeded_producers(&self, offset: i64) -> Result<Producers, StorageError> {
         let disk = &*self.partition_dir.disk;
         let Some(seed) = load_whole(disk, &self.seed_path(offset))? else { return Ok(Producers::default()) };
-        if producer_snapshot::decode(&seed).is_err() {
-            tracing::warn!(log = %self.id, offset, "the producer state at the log start offset is damaged, so a retried batch can appear twice");
-        }
         self.create_first_segment()?;
         self.destage.lock().finished = false;
         store_whole(disk, &snapshot_path(&self.partition_dir, offset), &seed)?;
@@ -129,6 +113,9 @@ impl Log {
 
     /// Gives an empty copy in another log directory the producers of the records below its start.
     pub(super) fn seed_copy(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
+        if self.lacks_history() && !copy.lacks_history() {
+            copy.partition_dir.lose_history();
+        }
         let offset = copy.log_start_offset();
         if offset == 0 || !copy.is_empty() || copy.producer_count() > 0 {
             return Ok(());

@@ -29,6 +29,7 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use host::threads::{Mutex, RwLock};
 use host::{Disk, File, OpenMode};
@@ -67,17 +68,24 @@ pub struct PartitionDir {
     pub stamp: Stamp,
     /// Whether the stamp comes from the real topic id. That is unknown if `partition.metadata` is missing.
     pub has_topic_id: bool,
+    pub(crate) lacks_history: AtomicBool,
 }
 
 impl PartitionDir {
     /// Returns the directory of a log.
     pub(crate) fn of(id: &TopicIdPartition, disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
-        Arc::new(PartitionDir { disk, path, stamp: Stamp::of(id), has_topic_id: !id.topic_id.is_zero() })
+        Arc::new(PartitionDir {
+            disk,
+            path,
+            stamp: Stamp::of(id),
+            has_topic_id: !id.topic_id.is_zero(),
+            lacks_history: false.into(),
+        })
     }
 
     /// Returns a directory whose topic is unknown.
     pub fn without_topic(disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
-        Arc::new(PartitionDir { disk, path, stamp: Stamp::default(), has_topic_id: false })
+        Arc::new(PartitionDir { disk, path, stamp: Stamp::default(), has_topic_id: false, lacks_history: false.into() })
     }
 
     /// Returns the stamp of the producer snapshots. Unlike a proof, a snapshot can hold state that no batch restores.
@@ -98,6 +106,12 @@ impl PartitionDir {
     }
 }
 
+/// Returns the text that follows the error of a stored batch.
+pub(crate) fn remedy(error: &BatchError) -> &'static str {
+    let is_too_large = matches!(error, BatchError::TooLarge { .. });
+    if is_too_large { ". A broker decompresses at most 1/8 of its memory, so give it up to 2 GiB" } else { "" }
+}
+
 /// Reading or writing a segment failed.
 #[derive(Debug, Error)]
 pub enum SegmentError {
@@ -110,7 +124,7 @@ pub enum SegmentError {
         source: io::Error,
     },
     /// The log file contains an invalid batch. The segment needs [recovery](Segment::recover).
-    #[error("{}: invalid batch at position {position}: {source}", path.display())]
+    #[error("{}: invalid batch at position {position}: {source}{}", path.display(), remedy(source))]
     Corrupt {
         /// The log file.
         path: PathBuf,

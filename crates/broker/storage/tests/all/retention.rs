@@ -289,6 +289,30 @@ fn no_retry_of_a_backfill_is_appended_after_retention_and_a_power_failure() {
 }
 
 #[sim::test]
+fn a_log_with_damaged_snapshots_lacks_its_history_until_it_stores_a_seed() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(by_age(HOUR_MS));
+    let builder = BatchBuilder::new(0, Compression::None).producer(9, 0, 0);
+    append(&log, builder.append(NOW_MS - 48 * HOUR_MS, None, None, &[]).build());
+    dir.checkpoint().unwrap();
+    dir.apply_retention().unwrap();
+    let seed = log.seed_at(1).unwrap();
+    dir.close().unwrap();
+    for name in machine.files(".snapshot") {
+        machine.disk.open(&log.dir().join(name), host::OpenMode::Existing).unwrap().write_all_at(b"bad", 9).unwrap();
+    }
+    drop((dir, log));
+    machine.start(by_age(HOUR_MS)).0.close().unwrap();
+    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    assert!(log.lacks_history() && !log.has_producer(9));
+    log.store_history(seed).unwrap();
+    assert!(!log.lacks_history() && log.has_producer(9));
+    machine.disk.lose_power(&SeededRandom::new(1));
+    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    assert!(!log.lacks_history() && log.has_producer(9));
+}
+
+#[sim::test]
 fn retention_restores_the_snapshot_that_replaces_its_segments() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(by_age(HOUR_MS));

@@ -27,6 +27,7 @@
 pub(crate) mod faults;
 mod fetch_plan;
 mod fetcher;
+mod history;
 mod lanes;
 mod leader_moves;
 mod local_replica;
@@ -222,6 +223,7 @@ pub(crate) fn start(node: &Arc<Node>, replicas: &Arc<Replicas>, directories: &Ar
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => {}
+            () = history::run(&node, &replicas) => {}
             _ = join3(requests, tick(&node, &replicas, &directories), store_high_watermarks(&node, &replicas, &directories)) => {}
         }
         replicas.all().iter().for_each(|replica| replica.retire());

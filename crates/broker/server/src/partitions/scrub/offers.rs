@@ -19,6 +19,8 @@ use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, ServedPartitions};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The answer to a request for a seed from a replica that has lost producers.
+pub(crate) const LACKS_HISTORY: ErrorCode = ErrorCode::UnknownProducerId;
 const BATCHES: u8 = 0;
 const LACKS: u8 = 1;
 const DAMAGED: u8 = 2;
@@ -54,10 +56,12 @@ pub(crate) async fn seed(node: &Node, broker: i32, id: PartitionId, at: i64) -> 
 pub(crate) fn answer_seed(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
     let encode = || partition.log.seed_at(offset).map(|seed| producer_snapshot::encode(seed, None).into());
-    long_work::run_blocking(encode).map_err(|error| {
+    let lacked_history = partition.log.lacks_history();
+    let seed = long_work::run_blocking(encode).map_err(|error| {
         tracing::warn!(%error, "a follower waits for producers that this node cannot read. Start all brokers, and run `yeoul scrub`");
         error.code()
-    })
+    });
+    if lacked_history || partition.log.lacks_history() { Err(LACKS_HISTORY) } else { seed }
 }
 
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.

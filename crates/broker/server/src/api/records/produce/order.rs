@@ -12,6 +12,7 @@ const RETRY: ErrorCode = ErrorCode::NotLeaderOrFollower;
 /// Checks the batch of an unknown producer. The log would accept any sequence number, because it can have forgotten the producer.
 pub(super) fn check_first(partition: &Partition, batch: &BatchHeader) -> Result<(), ErrorCode> {
     match partition.log.note_attempt(batch, partition.leader_epoch) {
+        Order::Certain if partition.replica.is_some() && partition.log.lacks_history() => Err(RETRY),
         Order::Certain => Ok(()),
         Order::Doubtful => Err(RETRY),
     }

@@ -1,0 +1,43 @@
+//! Copies the producers that a log [has lost](storage::Log::lacks_history) from another replica.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use storage::ProducerEntry;
+
+use super::{LocalReplica, Replicas};
+use crate::node::Node;
+use crate::partitions::scrub::offers;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(node: &Node, replicas: &Replicas) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let mut lacking = replicas.all();
+        lacking.retain(|replica| replica.log().lacks_history());
+        join_all(lacking.iter().map(|replica| restore(node, replica))).await;
+    }
+}
+
+async fn restore(node: &Node, replica: &LocalReplica) {
+    let log = replica.log();
+    let Some(seed) = find(node, replica, log.history_end()).await else { return };
+    // After an error, the log still lacks its history.
+    let _ = quorum::spawn_blocking(move || log.store_history(seed)).await;
+}
+
+/// Asks the replicas that have all committed records. Returns an empty seed if all have lost theirs, and `None` while one is silent.
+async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<ProducerEntry>> {
+    let committed = node.quorum.image();
+    let partition = committed.image.topics.by_id(replica.id.0)?.partition(replica.id.1)?;
+    let peers = Vec::from_iter(partition.isr.iter().chain(partition.elr.iter()).copied().filter(|id| *id != node.id));
+    let mut is_lost = true;
+    for peer in peers {
+        match offers::seed(node, peer, replica.id, offset).await {
+            Ok(seed) => return Some(seed),
+            Err(error) => is_lost &= error == offers::LACKS_HISTORY,
+        }
+    }
+    is_lost.then(Vec::new)
+}
