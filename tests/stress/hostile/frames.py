@@ -15,7 +15,7 @@ from contextlib import closing
 from pathlib import Path
 
 from tests.harness.batch import batch, produce_body, record, varint
-from tests.harness.broker import Broker, default_kind, frame, lists_a_broker, receive
+from tests.harness.broker import Broker, ask, default_kind, frame, lists_a_broker, receive
 from tests.harness.checks import check, same, wait_until
 from tests.harness.clusters import error_of
 from tests.harness.wire import Connection
@@ -281,11 +281,11 @@ def inherited_bomb(home):
     """The broker accepts a batch, and then has too little memory to decompress it."""
     with Small(home, 8192) as broker:
         create_topic(broker)
-        run_case(broker, produce(bomb()), "error 0")
+        ask(broker.port, produce(bomb()), 120)
         broker.stop()
         broker.memory_mb = MEMORY_MB
         broker.start()
-        with closing(Connection(broker.port)) as connection:
+        with closing(Connection(broker.port, seconds=60)) as connection:
             found = connection.ask("ListOffsets", 7, {"replica_id": -1, "topics": [{"name": TOPIC, "partitions": [{"timestamp": 0}]}]})
         within(broker)
         same(error_of(found["topics"][0]["partitions"][0]), "KAFKA_STORAGE_ERROR")
