@@ -337,6 +337,9 @@ fn rows_on(listener: Listener) -> impl Iterator<Item = &'static Row> {
     ROWS.iter().filter(move |row| if listener == Listener::Broker { row.on_brokers } else { row.on_controllers })
 }
 
+/// How long a consumer's fetch waits for other partitions after a storage error. Many clients repeat it at once, and damage can last for days.
+const STORAGE_ERROR_WAIT: Duration = Duration::from_millis(100);
+
 /// Returns how long a fetch can wait. The idle limit also applies, because a client can vanish without closing its connection.
 fn wait_max(broker: &Broker, max_wait_ms: i32) -> Duration {
     let idle_max_ms = broker.node.config.load().limits.connection_idle_max_ms.filter(|ms| *ms >= 0);

@@ -52,6 +52,10 @@ async fn check_damage(damaged: usize, byte: usize) {
     assert!(read(connect().await, 0).await.is_none_or(|first| first == expected), "{case}");
     assert!(read(connect().await, 0).await == Some(expected), "{case}");
     assert!(read(connect().await, damaged).await == Some(refusal), "{case}");
+    let (mut client, begun) = (connect().await, tokio::time::Instant::now());
+    let response = client.request(&fetch("t", 0, damaged as i64, 5_000), 12).await;
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::KafkaStorageError.code(), "{case}");
+    assert!((100..5_000).contains(&begun.elapsed().as_millis()), "a short wait prevents a busy loop: {case}");
     server.stop().await.expect("the disk works");
 }
 

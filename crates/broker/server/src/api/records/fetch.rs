@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use self::delayed::DelayedFetch;
 use self::throttle::Throttled;
 use crate::Broker;
-use crate::api::{Call, Handle, new_leaders};
+use crate::api::{Call, Handle, STORAGE_ERROR_WAIT, new_leaders};
 use crate::membership::health;
 use crate::meters::{Counted, Reader, SliceReads};
 use crate::network::{Done, FileSlice, ReadObserver, Started};
@@ -296,9 +296,17 @@ struct Reading {
 }
 
 impl Reading {
-    /// Whether the response must be sent at once, because of an error or a redirection. Tiered records could leave the cache in a wait.
+    /// Whether the response must be sent at once, because of a redirection or an error other than a storage error. Tiered records could
+    /// leave the cache in a wait.
     fn is_urgent(&self) -> bool {
-        self.partitions.iter().any(|read| read.as_ref().map_or(true, |read| read.redirects() || read.is_from_tier()))
+        self.partitions.iter().any(|read| match read {
+            Ok(read) => read.redirects() || read.is_from_tier(),
+            Err(error) => *error != ErrorCode::KafkaStorageError,
+        })
+    }
+
+    fn has_storage_error(&self) -> bool {
+        self.partitions.iter().any(|read| matches!(read, Err(ErrorCode::KafkaStorageError)))
     }
 }
 
@@ -348,7 +356,9 @@ impl Fetch {
     fn is_complete_with(&self, reading: &Reading) -> bool {
         // A session can consist of parked partitions only.
         let is_empty = self.targets.is_empty() && !self.plan.is_incremental && self.plan.sessionless.is_none();
-        self.wait_max.is_zero() || is_empty || reading.bytes >= self.bytes_min || reading.is_urgent()
+        // A follower pauses a failed partition itself.
+        let is_urgent = reading.is_urgent() || (follower_id(&self.request).is_some() && reading.has_storage_error());
+        self.wait_max.is_zero() || is_empty || reading.bytes >= self.bytes_min || is_urgent
     }
 
     /// Waits until there are enough records, then responds. `read` contains the first read, if it was already done.
@@ -359,6 +369,9 @@ impl Fetch {
             None => read_anywhere(&self.broker, &self.targets, self.bounds).await,
         };
         self.allow_for_downloads(&reading);
+        if reading.has_storage_error() {
+            self.wait_max = self.wait_max.min(STORAGE_ERROR_WAIT);
+        }
         if !self.is_complete_with(&reading) {
             self.wait(reading, begun + self.wait_max).await;
             self.follow_moves();
@@ -426,7 +439,7 @@ impl Fetch {
             }
             let unparked = Arc::new(unparked);
             let reading = read_anywhere(&self.broker, &unparked, self.bounds).await;
-            if reading.is_urgent() {
+            if reading.is_urgent() || reading.has_storage_error() {
                 return;
             }
             watches.extend(delayed.watch(&unparked, reading));

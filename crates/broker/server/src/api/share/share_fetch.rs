@@ -20,7 +20,7 @@ use tokio::time::{Instant, timeout_at};
 use super::share_acknowledge::{Acknowledger, Applied, Requested, by_topic, code_and_message, find, member};
 use crate::Broker;
 use crate::api::guards::Guard;
-use crate::api::{Call, Handle, new_leaders};
+use crate::api::{Call, Handle, STORAGE_ERROR_WAIT, new_leaders};
 use crate::coordinators::share::deliveries::{self, Deliveries};
 use crate::coordinators::share::delivery::{Delivered, Delivery, Failure, Portion};
 use crate::meters::Counted;
@@ -140,6 +140,10 @@ impl Target {
             &self.delivery,
             Err(Failure { code: TopicAuthorizationFailed | UnknownTopicId | UnknownTopicOrPartition, .. })
         )
+    }
+
+    fn has_storage_error(&self) -> bool {
+        matches!(&self.delivery, Err(Failure { code: ErrorCode::KafkaStorageError, .. }))
     }
 
     /// Locks records until the response is full or the partition has no more. Skips aborted records only until `deadline`.
@@ -349,9 +353,15 @@ impl ShareFetch {
             }
             let is_satisfied =
                 self.room.bytes > 0 || (self.bytes_min == 0 && self.targets.iter().any(|target| target.was_open));
-            let has_failed = changes.is_empty() || self.deliveries().count() < changes.len();
-            if is_due || is_satisfied || has_failed {
+            if is_due || is_satisfied || changes.is_empty() {
                 return;
+            }
+            let has_failed = self.deliveries().count() < changes.len();
+            if has_failed {
+                if !self.targets.iter().any(Target::has_storage_error) {
+                    return;
+                }
+                self.deadline = self.deadline.min(Instant::now() + STORAGE_ERROR_WAIT);
             }
             let (_waiting, begun) = (Counted::new(&self.broker.meters.waiting_fetches), Instant::now());
             let is_hurried = tokio::select! {

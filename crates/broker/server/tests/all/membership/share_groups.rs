@@ -117,6 +117,26 @@ impl Member {
 }
 
 #[test]
+fn a_member_at_a_damaged_batch_causes_no_busy_loop() {
+    simulate(async |network| {
+        let ([first, _, third], mut servers) = start(network, &[3]).await;
+        set(&first, (GROUP, "g"), "share.auto.offset.reset", "earliest").await;
+        write(&third, 3).await;
+        stop_all(servers.pop()).await;
+        servers.push(third.start().await);
+        write(&third, 1).await;
+        let segment = std::path::Path::new("/data/t-0/00000000000000000000.log");
+        third.disk.flip_bit(segment, 8 * 65).expect("the first record exists");
+        let mut member = Member::join("a", &first, &third).await;
+        assert!(member.drain().await.is_empty());
+        let begun = tokio::time::Instant::now();
+        assert!(member.drain().await.is_empty());
+        assert!(begun.elapsed() >= SECOND / 4);
+        stop_all(servers).await;
+    });
+}
+
+#[test]
 fn a_session_of_a_deleted_group_acknowledges_nothing_for_the_new_group() {
     simulate(async |network| {
         let ([first, second, _], servers) = start(network, &[2]).await;
