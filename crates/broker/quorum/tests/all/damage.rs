@@ -88,10 +88,20 @@ async fn a_batch_with_a_damaged_offset_is_repaired_or_prevents_the_start() {
 }
 
 #[sim::test]
-async fn a_batch_with_the_last_possible_epoch_prevents_the_start() {
-    let Stopped { disk, segment, positions } = stopped().await;
-    segment.write_all_at(&i32::MAX.to_be_bytes(), positions[2] + EPOCH_AT).unwrap();
-    assert!(matches!(start(host(&disk, 2)).await, Err(QuorumError::Damaged { .. })));
+async fn a_batch_with_a_damaged_epoch_prevents_the_start() {
+    for (batch, epoch) in [(1, 0), (1, 3), (2, 3), (2, i32::MAX)] {
+        let Stopped { disk, segment, positions } = stopped().await;
+        segment.write_all_at(&epoch.to_be_bytes(), positions[batch] + EPOCH_AT).unwrap();
+        assert!(start(host(&disk, 2)).await.is_err_and(|error| error.needs_new_log()), "{epoch} in batch {batch}");
+    }
+}
+
+#[sim::test]
+async fn a_snapshot_replaces_a_batch_with_a_flipped_epoch() {
+    let (disk, names) = used(true).await;
+    disk.flip_bit(Path::new(SEGMENT), 8 * (EPOCH_AT + 2)).unwrap();
+    check_survives(&disk, &names, "a flipped epoch").await;
+    assert!(!disk.exists(Path::new(SEGMENT)));
 }
 
 #[sim::test]

@@ -131,6 +131,9 @@ impl Cleaning<'_> {
             (self.pace)(bytes as usize)?;
         }
         let found = segment.findings().filter(|found| found.is_complete).ok_or(CleanError::Canceled)?;
+        if found.has_damaged_bytes() {
+            segment.mark()?;
+        }
         Ok(found.has_damaged_bytes())
     }
 
@@ -138,6 +141,13 @@ impl Cleaning<'_> {
     fn damaged(&self) -> Result<Skipped, CleanError> {
         let mut damaged = Skipped::from_iter(self.log.damaged_segments().map(|segment| segment.base_offset()));
         for segment in self.log.segments_from(0) {
+            if damaged.contains(&segment.base_offset()) {
+                segment.mark()?;
+            } else if segment.awaits_check() {
+                // If its hole has vanished, the check must first lower the cleaned offset.
+                damaged.insert(segment.base_offset());
+                self.log.suspect(segment.base_offset());
+            }
             match self.log.check_continues(&segment) {
                 Err(SegmentError::Corrupt { .. }) => _ = damaged.insert(segment.base_offset()),
                 checked => checked?,

@@ -3,9 +3,11 @@
 
 use std::sync::atomic::Ordering;
 
+use host::HashSet;
+
 use super::Log;
 use super::producer_files::snapshot_path;
-use crate::files::producer_snapshot;
+use crate::files::{producer_snapshot, remove_if_there, store_whole};
 use crate::producers::sequences_below;
 use crate::segment::PartitionDir;
 use crate::{ProducerEntry, StorageError};
@@ -15,8 +17,10 @@ const NAME: &str = "history.seed";
 impl PartitionDir {
     /// Returns the history below an offset, and notes its loss.
     pub(super) fn load_history(&self, offset: i64) -> Vec<ProducerEntry> {
-        let loaded = producer_snapshot::load(&*self.disk, &self.path.join(NAME));
-        self.lacks_history.fetch_or(loaded.is_err(), Ordering::AcqRel);
+        let path = self.path.join(NAME);
+        let loaded = producer_snapshot::load(&*self.disk, &path);
+        // Without a free file descriptor, the load of a missing file fails too.
+        self.lacks_history.fetch_or(loaded.is_err() && self.disk.exists(&path), Ordering::AcqRel);
         sequences_below(loaded.ok().flatten().unwrap_or_default(), offset)
     }
 
@@ -57,9 +61,34 @@ impl Log {
         Ok(())
     }
 
-    /// Leaves at least an empty file at the next log start, so that a start notices the loss. A missing file means "no producers".
+    /// Returns the ids of the current producers that the history has too.
+    pub(super) fn producers_with_history(&self) -> HashSet<i64> {
+        let load = || producer_snapshot::load(&*self.partition_dir.disk, &self.dir().join(NAME)).ok().flatten();
+        let history = if self.producer_count() > 0 { load() } else { None };
+        history.iter().flatten().map(|entry| entry.producer_id).filter(|id| self.has_producer(*id)).collect()
+    }
+
+    /// Removes expired producers from the history. A start would otherwise revive them, with outdated sequence numbers.
+    pub(super) fn forget_history(&self, expired: &HashSet<i64>) -> Result<(), StorageError> {
+        let (disk, path) = (&*self.partition_dir.disk, self.dir().join(NAME));
+        let _state = self.destage.lock();
+        if expired.is_empty() || self.is_deleted() || self.is_closed() {
+            return Ok(());
+        }
+        let mut history = producer_snapshot::load(disk, &path)?.unwrap_or_default();
+        history.retain(|entry| !expired.contains(&entry.producer_id));
+        if history.is_empty() {
+            return Ok(remove_if_there(disk, &path).map(drop)?);
+        }
+        Ok(store_whole(disk, &path, &producer_snapshot::encode(history, self.partition_dir.snapshot_stamp()))?)
+    }
+
+    /// Leaves a snapshot at the next log start, or else an empty file, so that a start notices the loss. A missing file means "no producers".
     pub(super) fn reserve_snapshot(&self, offset: i64) {
-        if offset > self.first_segment_offset() {
+        if offset > self.first_segment_offset()
+            && let Err(error) = self.keep_producers_at(offset)
+        {
+            tracing::warn!(log = %self.id, %error, "cannot restore a producer snapshot before its records leave the disk");
             let _ =
                 self.partition_dir.disk.open(&snapshot_path(&self.partition_dir, offset), host::OpenMode::ReadWrite);
         }

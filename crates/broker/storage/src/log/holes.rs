@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use host::{DirEntry, OpenMode};
+use host::DirEntry;
 use protocol::Uuid;
 
 use super::Log;
@@ -79,17 +79,17 @@ impl Log {
         (HoleScan::new(segment.size(), offsets, self.log_start_offset()).with_epochs(epochs), state.segment_cuts)
     }
 
-    /// Returns the leader epochs that the batches at these offsets must have. It returns none if no repair could settle a difference.
+    /// Returns the leader epochs that the batches at these offsets must have.
     pub(super) fn expected_epochs(&self, offsets: &Range<i64>) -> LeaderEpochs {
         // A truncation removes epochs before their batches.
-        let is_exempt = self.is_truncating() || self.id.topic_id == Uuid::METADATA_TOPIC_ID;
-        if is_exempt { LeaderEpochs::default() } else { self.epochs.read().within(offsets) }
+        if self.is_truncating() { LeaderEpochs::default() } else { self.epochs.read().within(offsets) }
     }
 
     fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, segment_cuts: u64) {
         // The cleaner may have skipped a segment that was unreadable for a while. It must see those keys before it removes tombstones.
-        let has_healed =
-            segment.findings().is_some_and(|known| known.has_damaged_bytes()) && !findings.has_damaged_bytes();
+        let was_damaged = segment.findings().is_some_and(|known| known.has_damaged_bytes()) || segment.awaits_check();
+        let is_damaged = findings.has_damaged_bytes();
+        let has_healed = was_damaged && !is_damaged;
         let clean_again = || Ok(self.context.lower_cleaned_offsets([(self.id(), segment.base_offset())])?);
         if has_healed && self.may_be_compacted() && self.rewriting(clean_again).is_err() {
             return self.context.suspects.add(self, segment);
@@ -104,9 +104,11 @@ impl Log {
         }
         segment.set_findings(findings);
         drop(state);
-        if !self.holes_of(segment).is_empty() {
-            // Without the mark, the next start only finds the holes later.
-            let _ = self.partition_dir.disk.open(&segment.path(names::DAMAGED), OpenMode::ReadWrite);
+        if is_damaged || !self.holes_of(segment).is_empty() {
+            // The cleaner repeats this before it relies on the mark.
+            let _ = segment.mark();
+        } else if segment.is_marked() {
+            self.remove_mark_of_damage(segment.base_offset());
         }
     }
 
@@ -217,9 +219,15 @@ impl Log {
     /// Asks for a check of the segments that had holes before the start, or that follow missing segments.
     pub(super) fn suspect_marked(&self, entries: &[DirEntry]) {
         let marked = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::DAMAGED));
-        for offset in marked.chain(self.missing_start().map(|hole| hole.offsets.end)) {
-            self.remove_mark_of_damage(offset);
+        for offset in marked {
+            match self.segment_holding(offset).filter(|segment| segment.base_offset() == offset) {
+                Some(segment) => segment.doubt_times(),
+                None => self.remove_mark_of_damage(offset),
+            }
             self.suspect(offset);
+        }
+        if let Some(hole) = self.missing_start() {
+            self.suspect(hole.offsets.end);
         }
     }
 

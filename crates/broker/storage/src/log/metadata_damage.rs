@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::open::{LogFiles, as_sealed};
 use crate::StorageError;
+use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::{names, snapshot, store_whole};
 use crate::segment::{Hole, HoleScan, PartitionDir, Segment};
 
@@ -13,7 +14,7 @@ pub(super) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> Result<()
     let newest = files.entries.iter().filter_map(|entry| names::snapshot_in(&entry.name)).max();
     let Some((snapshot_end, epoch)) = newest.filter(|_| flushed_end > 0) else { return Ok(()) };
     let segments = as_sealed(dir, &files.segments());
-    let holes = holes_in(&segments)?;
+    let holes = holes_in(&segments, &stored_epochs(dir))?;
     // The journal restores the records from the flushed end on.
     let Some((damaged, hole)) = holes.iter().rfind(|(_, hole)| hole.offsets.start < flushed_end) else { return Ok(()) };
     let start = hole.offsets.end.min(flushed_end);
@@ -40,11 +41,19 @@ pub(super) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> Result<()
     Ok(())
 }
 
+/// Returns no epochs if their file is damaged.
+fn stored_epochs(dir: &PartitionDir) -> LeaderEpochs {
+    let (disk, path) = (&*dir.disk, dir.path.join(leader_epochs::NAME));
+    let stored = leader_epochs::load(disk, &path).ok();
+    stored.filter(|epochs| leader_epochs::match_checksum(disk, &path, epochs) != Some(false)).unwrap_or_default()
+}
+
 /// Returns the holes in the order of the log. The last hole has all offsets after the last valid batch.
-fn holes_in(segments: &[Arc<Segment>]) -> Result<Vec<(&Segment, Hole)>, StorageError> {
+fn holes_in<'a>(segments: &'a [Arc<Segment>], epochs: &LeaderEpochs) -> Result<Vec<(&'a Segment, Hole)>, StorageError> {
     let mut holes = Vec::new();
     for segment in segments {
-        let mut scan = HoleScan::new(segment.size(), segment.base_offset()..segment.next_offset(), 0);
+        let mut scan =
+            HoleScan::new(segment.size(), segment.base_offset()..segment.next_offset(), 0).with_epochs(epochs.clone());
         while scan.step(segment)? > 0 {}
         holes.extend(scan.finish(segment).holes.into_iter().map(|hole| (&**segment, hole)));
     }

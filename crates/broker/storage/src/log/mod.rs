@@ -304,8 +304,13 @@ impl Log {
 
     /// Lets the shutdown replace the snapshot of an idle log too. Otherwise each start would load the expired producers again.
     fn note_expired(&self, expire: impl FnOnce(&mut Producers) -> usize) -> usize {
+        let mut with_history = self.producers_with_history();
         let count = expire(&mut self.writer.lock().producers);
         if count > 0 {
+            with_history.retain(|id| !self.has_producer(*id));
+            if let Err(error) = self.forget_history(&with_history) {
+                tracing::warn!(log = %self.id, %error, "cannot remove expired producers, so the next start loads them again");
+            }
             self.destage.lock().finished = false;
         }
         count

@@ -123,10 +123,7 @@ impl Log {
         {
             return Ok(None);
         }
-        if let Err(error) = self.keep_producers_at(plan.start) {
-            tracing::warn!(log = %self.id, %error, "cannot restore a producer snapshot before its records leave the disk");
-            self.reserve_snapshot(plan.start);
-        }
+        self.reserve_snapshot(plan.start);
         self.submit_start(plan.start)
     }
 

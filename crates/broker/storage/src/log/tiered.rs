@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::Log;
-use super::producer_files::{PendingSnapshot, snapshot_path};
+use super::producer_files::snapshot_path;
 use crate::files::producer_snapshot;
 use crate::files::{load_whole, names, store_whole};
 use crate::producers::Producers;
@@ -137,8 +137,8 @@ impl Log {
         if !removes_batches || self.partition_dir.load_snapshot(offset).is_some() {
             return Ok(());
         }
-        let bytes = PendingSnapshot::at_roll(offset, &self.rebuild_producers(offset)?).encode(&self.partition_dir);
-        Ok(store_whole(&*self.partition_dir.disk, &snapshot_path(&self.partition_dir, offset), &bytes)?)
+        let producers = self.rebuild_producers(offset)?.to_full_snapshot();
+        self.store_producers(&snapshot_path(&self.partition_dir, offset), producers)
     }
 
     /// Raises the local start past the [holes](Log::holes) whose records the tier has. Blocks on disk I/O.

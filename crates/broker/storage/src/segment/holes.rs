@@ -10,8 +10,8 @@ use protocol::records::{BatchError, BatchHeader, HEADER_BYTES};
 use super::neighbors::check_within;
 use super::scan::Verified;
 use super::{Segment, SegmentError};
-use crate::files::is_failure;
 use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::{is_failure, names};
 
 /// A scan returns to its caller after about this many bytes.
 const STEP_BYTES: u64 = 4 << 20;
@@ -223,6 +223,29 @@ impl Segment {
         if findings.is_complete || known.is_none() {
             *known = Some(Arc::new(findings));
         }
+    }
+
+    /// Returns whether the segment was damaged, also before the start, and no check has found it whole since.
+    pub(crate) fn is_marked(&self) -> bool {
+        self.partition_dir.disk.exists(&self.path(names::DAMAGED))
+    }
+
+    /// Returns whether only the mark knows of damage.
+    pub(crate) fn awaits_check(&self) -> bool {
+        self.findings().is_none_or(|found| !found.is_complete) && self.is_marked()
+    }
+
+    /// Stores the mark of damage. It is on disk when this returns.
+    pub(crate) fn mark(&self) -> Result<(), SegmentError> {
+        let dir = &self.partition_dir;
+        let created = dir.disk.open(&self.path(names::DAMAGED), host::OpenMode::ReadWrite);
+        created.and_then(|_| dir.disk.sync_dir(&dir.path)).map_err(|source| self.io_error(names::DAMAGED, source))
+    }
+
+    /// Notes that the time index can come from a damaged header.
+    pub(crate) fn doubt_times(&self) {
+        let mut state = self.state.write();
+        state.unverified_times = 0..state.size;
     }
 
     /// Ends an inactive segment at the new segment that fills its only hole.

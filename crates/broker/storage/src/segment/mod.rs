@@ -186,7 +186,7 @@ struct State {
     first_timestamp: Option<i64>,
     /// `None` if there is no batch with a timestamp, or the segment was not searched yet.
     max_timestamp: Option<TimestampOffset>,
-    /// The positions of the batches whose unverified headers have determined `max_timestamp`.
+    /// The positions of the batches whose unverified headers have determined `max_timestamp` and the later time index entries.
     unverified_times: Range<u64>,
     offsets: SparseIndex<OffsetEntry>,
     times: SparseIndex<TimeEntry>,
@@ -408,9 +408,22 @@ impl Segment {
 
     /// Does the same. The caller holds `flushing`.
     fn flush_guarded(&self, sync: bool) -> Result<(), SegmentError> {
+        self.verify_new_times()?;
         self.flush_index(names::OFFSET_INDEX, sync, |state| &mut state.offsets)?;
         self.flush_index(names::TIME_INDEX, sync, |state| &mut state.times)?;
         self.flush_aborted()
+    }
+
+    /// The next start trusts the time index of a segment without a mark, so no entry may come from an unverified header.
+    fn verify_new_times(&self) -> Result<(), SegmentError> {
+        let is_verified = {
+            let state = self.state.read();
+            state.unverified_times.is_empty() || state.times.unflushed().1.is_empty()
+        };
+        if is_verified || self.is_marked() {
+            return Ok(());
+        }
+        self.borrow_file(|| self.verify_times(self.base_offset)).or_else(|_| self.mark())
     }
 
     fn flush_index<E: index::Entry>(

@@ -263,6 +263,14 @@ impl Segment {
         let Some(start) = self.start_for_time(timestamp, from_offset, end_position)? else {
             return Ok(None);
         };
+        let skips_unverified = self.state.read().unverified_times.start < start.position;
+        if skips_unverified {
+            match self.verify_times(from_offset) {
+                // The search can end before that batch.
+                Err(SegmentError::Corrupt { position, .. }) if position >= start.position => {}
+                verified => verified?,
+            }
+        }
         let mut headers = Ordered::at_batch(self, start.position, start.header.base_offset, end_position)?;
         while let Some((position, header)) = headers.next()? {
             if header.max_timestamp < timestamp || header.last_offset() < from_offset {
@@ -382,6 +390,12 @@ impl Segment {
         let positions = self.state.read().unverified_times.clone();
         if positions.is_empty() {
             return Ok(());
+        }
+        // Otherwise each search would read up to the damage again.
+        if let Some(found) = self.findings().filter(|found| found.has_damaged_bytes()) {
+            let mut holes = found.holes.iter().filter(|hole| hole.intact.is_none() && hole.offsets.end > from_offset);
+            let hole = holes.find(|hole| hole.positions.start < positions.end && positions.start < hole.positions.end);
+            return hole.map_or(Ok(()), |hole| Err(self.refusal(hole)));
         }
         let mut headers = Headers::new(self, positions.start, positions.end.min(self.size()))?;
         while let Some((position, header)) = headers.next()? {

@@ -332,3 +332,25 @@ fn without_a_recovery_point_the_lost_end_of_an_unflushed_segment_is_no_gap_of_co
     assert!(read_records(&running.log).iter().eq(before.iter().filter(|(offset, ..)| *offset < lost.base_offset)));
     assert_eq!(disk.files(".saved").len(), 1);
 }
+
+#[sim::test]
+fn a_segment_whose_hole_vanishes_across_restarts_is_dirty_again() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
+    fill(&running, 0..100);
+    damage(&disk, "value-0005", 20);
+    assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
+    running.dir.close().unwrap();
+    drop(running);
+    // This flips the bit back.
+    damage(&disk, "value-0005", 20);
+    RunningLog::open(&disk, 2, NOW_MS, settings()).dir.close().unwrap();
+    let running = RunningLog::open(&disk, 3, NOW_MS, settings());
+    fill(&running, 100..200);
+    assert_eq!(running.clean_all().len(), 1);
+    assert!(holds(&log_bytes(&disk), b"value-0005"), "the cleaner waits for the check");
+    let mut scan = running.dir.next_suspect().unwrap();
+    while scan.step().unwrap() > 0 {}
+    assert_eq!(running.clean_all()[0].first_dirty_offset, 0);
+    assert!(disk.files(".damaged").is_empty());
+}

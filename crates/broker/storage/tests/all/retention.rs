@@ -308,13 +308,42 @@ fn a_log_with_damaged_snapshots_lacks_its_history_until_it_stores_a_seed() {
     log.store_history(seed).unwrap();
     assert!(!log.lacks_history() && log.has_producer(9));
     machine.disk.lose_power(&SeededRandom::new(1));
-    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    let (dir, log) = machine.start(by_age(HOUR_MS));
     assert!(!log.lacks_history() && log.has_producer(9));
+    // The next start needs an intact snapshot.
+    append(&log, timed(NOW_MS));
+    assert_eq!([0, 2 * HOUR_MS].map(|uptime_ms| log.expire_producers(uptime_ms, HOUR_MS)), [0, 1]);
+    dir.close().unwrap();
+    drop((dir, log));
+    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    assert!(!log.lacks_history() && !log.has_producer(9) && machine.files(".seed").is_empty());
 }
 
 #[sim::test]
-fn retention_restores_the_snapshot_that_replaces_its_segments() {
+fn no_start_hides_a_lowered_timestamp_behind_a_new_time_index() {
     let mut machine = Machine::new();
+    let config = || LogConfig { segment_bytes: 1 << 20, ..keeping(RetentionRules::KEEP) };
+    let (dir, log) = machine.start(config());
+    for offset in 0..40 {
+        append(&log, timed(NOW_MS + if offset == 1 { 100 } else { offset }));
+    }
+    dir.close().unwrap();
+    let segment = machine.disk.open(&log.dir().join(&machine.files(".log")[0]), host::OpenMode::Existing).unwrap();
+    segment.write_all_at(&[0; 8], timed(NOW_MS).len() as u64 + 35).unwrap();
+    drop((dir, log));
+    for _ in 0..2 {
+        let (dir, log) = machine.start(config());
+        let find = |ms| log.offset_for_timestamp(OffsetSpec::Timestamp(NOW_MS + ms));
+        assert!(find(0).is_ok() && find(38).is_err() && find(100).is_err());
+        append(&log, timed(NOW_MS));
+        dir.close().unwrap();
+    }
+}
+
+#[sim::test]
+fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_disk() {
+    let mut machine = Machine::new();
+    machine.disk.set_size_bytes(Some(64 << 20));
     let (dir, log) = machine.start(by_age(HOUR_MS));
     let batch = |producer_id, timestamp| {
         let builder = BatchBuilder::new(0, Compression::None).producer(producer_id, 0, 0);
@@ -327,7 +356,10 @@ fn retention_restores_the_snapshot_that_replaces_its_segments() {
     dir.checkpoint().unwrap();
     // A crash can lose them, because they are not flushed.
     machine.files(".snapshot").iter().for_each(|name| machine.disk.remove_file(&log.dir().join(name)).unwrap());
+    let space = machine.disk.space(Path::new(DIR)).unwrap();
+    machine.disk.set_size_bytes(Some(space.total_bytes - space.usable_bytes));
     dir.apply_retention().unwrap();
+    machine.disk.set_size_bytes(None);
     assert!(log.log_start_offset() > 0);
     machine.disk.lose_power(&SeededRandom::new(1));
     let (_dir, log) = machine.start(by_age(HOUR_MS));
