@@ -6,12 +6,12 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use bytes::Bytes;
-use client::ReportKind;
 use client::http::{Endpoint, Response, Url};
+use client::{ClientError, ReportKind};
 use config::keys::client::SASL_JAAS_CONFIG;
 use config::{HostPort, Properties, is_loopback, parse_host_port};
 use data_encoding::BASE64;
-use protocol::Secret;
+use protocol::{ErrorCode, Secret};
 use sasl::LoginModule;
 use serde_json::Value;
 use yeoul_tools::HELP;
@@ -62,7 +62,7 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         views.push((broker, view));
     }
     let text = match args.form.output {
-        Output::Json => format!("{:#}\n", joined(views)),
+        Output::Json => format!("{}\n", joined(views)),
         Output::Text => text(views)?,
     };
     io::stdout().lock().write_all(text.as_bytes())?;
@@ -80,7 +80,7 @@ async fn ask_brokers(args: &CacheArgs) -> Result<Vec<(Option<i32>, Bytes)>, Fail
     let mut responses = Vec::new();
     for id in args.broker.map_or(ids, |id| vec![id]) {
         let report = async { cluster.node(id).await?.report(ReportKind::Cache, Bytes::new()).await };
-        let response = report.await.map_err(|error| Failure::failed(format_args!("Broker {id}: {error}")))?;
+        let response = report.await.map_err(|error| broker_failed(id, &error))?;
         let other = || {
             Failure::failed(format_args!(
                 "Broker {id} is not Yeoul, so it cannot report its cache. Choose a broker with --broker"
@@ -89,6 +89,12 @@ async fn ask_brokers(args: &CacheArgs) -> Result<Vec<(Option<i32>, Bytes)>, Fail
         responses.push((Some(id), response.ok_or_else(other)?));
     }
     Ok(responses)
+}
+
+fn broker_failed(id: i32, error: &ClientError) -> Failure {
+    let is_denied = matches!(error.code(), Some(ErrorCode::ClusterAuthorizationFailed));
+    let advice = if is_denied { ". This command needs Describe on the cluster" } else { "" };
+    Failure::failed(format_args!("Broker {id}: {error}{advice}"))
 }
 
 async fn ask_listener(address: &str, settings: Option<&Path>) -> Result<Bytes, Failure> {
