@@ -184,6 +184,11 @@ def late_groups():
         evict_segments(broker.data)
         read, total = read_four_times()
         check(read < 1.5 * size and size / 2 < total["disk_bytes"] < 1.5 * size, f"{read} bytes from disk after an eviction: {total}")
+        broker.stop()
+        evict_segments(broker.data)
+        broker.start()
+        _, total = read_four_times()
+        check(total["disk_wait_us"] > 0, f"no wait for the disk after a cold start: {total}")
 
 
 def disk_read_bytes(broker):

@@ -81,7 +81,7 @@ impl FileSlice {
         if let Some(observer) = &self.observer {
             observer.was_in_page_cache(taken - disk_bytes);
             if disk_bytes > 0 {
-                observer.was_on_disk(disk_bytes, waited);
+                observer.was_on_disk(disk_bytes, waited + self.pages.take_search_time());
             }
         }
         Ok(())

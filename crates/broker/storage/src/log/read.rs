@@ -1,6 +1,7 @@
 //! Reads records from a log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::records::Batches;
@@ -211,9 +212,12 @@ impl Log {
         limit: i64,
     ) -> Result<Option<(SegmentRange, Pages)>, SegmentError> {
         let cold_reads = Arc::clone(&self.context.cold_reads);
-        let pages = Pages { segment: Arc::clone(segment), file: segment.log_file()?, cold_reads };
+        let begun = cold_reads.clock.monotonic();
+        let mut pages =
+            Pages { segment: Arc::clone(segment), file: segment.log_file()?, cold_reads, search_time: Duration::ZERO };
         pages.load_unchecked(request.offset, request.max_bytes);
         let range = segment.range(request.offset, request.max_bytes, request.min_one_batch, limit);
+        pages.search_time = pages.cold_reads.clock.monotonic().saturating_sub(begun);
         Ok(range.inspect_err(|error| pages.evict_damaged(error))?.map(|range| (range, pages)))
     }
 

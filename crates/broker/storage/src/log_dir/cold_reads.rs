@@ -15,7 +15,7 @@ const READ_AHEADS_MAX: usize = 32;
 pub(crate) struct ColdReads {
     /// The unit of disk reads. With little memory, the kernel would evict large blocks before their readers arrive.
     pub(crate) block_bytes: u64,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     pace: Mutex<ColdPace>,
     /// Held during a read while the broker receives records.
     turn: Mutex<()>,

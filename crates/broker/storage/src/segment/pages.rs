@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use host::File;
 
@@ -22,6 +23,7 @@ pub struct Pages {
     pub(crate) segment: Arc<Segment>,
     pub(crate) file: Arc<dyn File>,
     pub(crate) cold_reads: Arc<ColdReads>,
+    pub(crate) search_time: Duration,
 }
 
 impl Pages {
@@ -147,6 +149,11 @@ impl Pages {
         let disk_bytes = loaded.count(positions);
         loaded.remove(positions);
         disk_bytes as usize
+    }
+
+    /// Returns how long the search for the batches took, which can have loaded them from the disk. Later calls return zero.
+    pub fn take_search_time(&mut self) -> Duration {
+        std::mem::take(&mut self.search_time)
     }
 
     /// Lets later reads verify these batches in advance, so that they end before a damaged one. Never waits for the disk.
