@@ -116,7 +116,11 @@ impl Segment {
 
     /// Returns whether the index lacks a proof, and a rebuild can succeed. Can block on disk I/O.
     pub(crate) fn needs_rebuild(&self) -> Result<bool, SegmentError> {
-        Ok(self.aborted()?.is_none() && self.state.read().transactions.trust != Trust::Unprovable)
+        Ok(self.aborted()?.is_none() && !self.is_unprovable())
+    }
+
+    pub(super) fn is_unprovable(&self) -> bool {
+        self.state.read().transactions.trust == Trust::Unprovable
     }
 
     fn check_sealed_index(&self) -> Result<(), SegmentError> {

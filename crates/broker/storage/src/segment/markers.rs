@@ -74,7 +74,7 @@ fn only_open(producers: Vec<ProducerEntry>) -> OpenTransactions {
 
 impl Segment {
     /// Adds the batches from `position` on to the scan, until `is_done` or the end of the segment. Returns the next position. Bypasses the
-    /// page cache.
+    /// page cache, unless damage prevents an index: each `read_committed` fetch then scans, until the repair.
     ///
     /// # Errors
     /// [`SegmentError::Corrupt`] if a damaged batch may be the marker of an open transaction, or hides the later batches.
@@ -85,7 +85,10 @@ impl Segment {
         is_done: &dyn Fn(&MarkerScan) -> bool,
     ) -> Result<u64, SegmentError> {
         let (size, segment_end) = self.extent();
-        let mut batches = Verified::uncached(self, position, size)?;
+        let mut batches = match self.is_unprovable() {
+            true => Verified::new(self, position, size)?,
+            false => Verified::uncached(self, position, size)?,
+        };
         while position < size && !is_done(scan) {
             let Some(batch) = batches.next_bounded()? else { break };
             let (header, marker) = match batch {
