@@ -153,6 +153,7 @@ def caches(broker):
     check(partition["broker"] == reader["broker"] == 1, f"{told}")
     table = yeoul_cache(broker, "--http", f"127.0.0.1:{broker.http_port}")
     check(CLIENT in table and "DISK-WAIT" in table, table)
+    yeoul_cache(broker, "--topic", "nope", status=1)
     consumer.close()
 
 
@@ -195,10 +196,10 @@ def disk_read_bytes(broker):
     return int(re.search(r"^read_bytes: (\d+)", Path(f"/proc/{broker.pid()}/io").read_text(), re.MULTILINE)[1])
 
 
-def yeoul_cache(broker, *arguments):
+def yeoul_cache(broker, *arguments, status=0):
     command = [yeoul_binary(), "cache", "--bootstrap-server", broker.bootstrap, *arguments]
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=ANSWER_SECONDS)
-    check(done.returncode == 0, f"{command} exited with {done.returncode}: {done.stderr}")
+    check(done.returncode == status, f"{command} exited with {done.returncode}: {done.stderr}")
     return done.stdout
 
 

@@ -61,6 +61,13 @@ pub fn run(args: &CacheArgs) -> Result<(), Failure> {
         args.topic.iter().for_each(|topic| keep_topic(&mut view, topic));
         views.push((broker, view));
     }
+    let has_partitions = views.iter().any(|(_, view)| view["partitions"].get(0).is_some());
+    if let Some(topic) = args.topic.as_ref().filter(|_| !has_partitions) {
+        return Err(Failure::failed(format_args!(
+            "Topic `{topic}` does not exist, you may not describe it, or the chosen brokers lead none of its partitions. \
+             Omit --topic to see their topics"
+        )));
+    }
     let text = match args.form.output {
         Output::Json => format!("{}\n", joined(views)),
         Output::Text => text(views)?,
