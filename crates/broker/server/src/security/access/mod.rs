@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use authorizer::{CLUSTER_NAME, Check, Operation, ResourceType, Subject, Verdict};
+use client::ReportRequest;
 use config::Authorization;
 use futures::FutureExt;
 use host::Clock;
-use protocol::{ApiKey, ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode, Request, Uuid};
 use quorum::{CommittedImage, Quorum};
 
 use self::denial::Denial;
 use crate::meters::LogLimiter;
 use crate::network::Peer;
 use crate::node::Node;
+use crate::node::inspect::INSPECT;
 
 /// The log has this much of a denied name, because a client without permissions chooses it.
 const LOGGED_NAME_BYTES_MAX: usize = 255;
@@ -184,6 +186,12 @@ impl Restricted {
         let name = &name[..name.floor_char_boundary(LOGGED_NAME_BYTES_MAX)];
         let denial = Denial { principal: self.peer.identity.principal.as_str(), check, name, verdict };
         let (address, hint) = (self.peer.address.ip().to_canonical(), denial.hint());
-        tracing::warn!(api = %self.api, %address, suppressed, hint, "{denial}");
+        // These private requests have no schema that names them.
+        let api = match self.api {
+            INSPECT => "Inspect".to_owned(),
+            ReportRequest::API_KEY => "Report".to_owned(),
+            api => api.to_string(),
+        };
+        tracing::warn!(%api, %address, suppressed, hint, "{denial}");
     }
 }
