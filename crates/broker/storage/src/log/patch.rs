@@ -5,7 +5,8 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use protocol::compression::Compression;
 use protocol::records::{
-    BatchBuilder, BatchHeader, Batches, HEADER_BYTES, empty_batch, end_txn_marker, set_base_offset_and_epoch, verify,
+    BatchBuilder, BatchHeader, Batches, HEADER_BYTES, LOST_SEQUENCE, empty_batch, end_txn_marker,
+    set_base_offset_and_epoch, verify,
 };
 
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
@@ -98,6 +99,12 @@ impl Patch {
         }
     }
 
+    /// Returns whether records of the hole are still wanted or lost, also if another replica has given them up first.
+    pub(super) fn lacks_records(&self) -> bool {
+        let marks_loss = |header: &BatchHeader| !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE;
+        !self.lost.is_empty() || !self.wanted.is_empty() || self.batches.iter().any(|(header, _)| marks_loss(header))
+    }
+
     pub(super) fn size_bytes(&self) -> u64 {
         self.batches.iter().map(|(_, batch)| batch.len() as u64).sum()
     }
@@ -161,7 +168,7 @@ fn without_records(offsets: i64) -> Bytes {
     let last_offset_delta = offsets.min(super::gaps::BOUNDARY_OFFSETS) as i32 - 1;
     empty_batch(&BatchHeader {
         last_offset_delta,
-        base_sequence: protocol::records::LOST_SEQUENCE,
+        base_sequence: LOST_SEQUENCE,
         ..header_of(&BatchBuilder::new(0, Compression::None).build())
     })
 }

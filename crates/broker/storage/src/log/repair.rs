@@ -288,7 +288,7 @@ impl Repair {
 
     /// Saves the bytes of the holes that are not filled completely, because they can contain the last copy of a record.
     fn save_damaged_bytes(&self, dir: &LogDir) -> Result<Option<PathBuf>, StorageError> {
-        let unfilled = self.patches.iter().filter(|patch| !patch.lost.is_empty() || !patch.wanted.is_empty());
+        let unfilled = self.patches.iter().filter(|patch| patch.lacks_records());
         let holes = Vec::from_iter(unfilled.map(|patch| &patch.hole).filter(|hole| !hole.positions.is_empty()));
         let Some(segment) = self.segment.as_ref().filter(|_| !holes.is_empty()) else { return Ok(None) };
         let saved = dir.create_stray(&self.log, |stray| {

@@ -395,6 +395,20 @@ fn a_slow_check_revives_no_hole_and_a_truncation_hides_none() {
 }
 
 #[sim::test]
+fn each_replica_saves_its_damaged_bytes_of_an_accepted_loss() {
+    let [first, second] = [(); 2].map(|()| Replica::with(&batches()));
+    for replica in [&first, &second] {
+        replica.damage(&batches()[7], 80..90);
+        replica.scan();
+    }
+    for (replica, source) in [(&first, &second), (&second, &first)] {
+        replica.repair(&[source]).unwrap();
+        assert!(replica.holes().is_empty());
+        assert!(!replica.disk.files("-stray").is_empty());
+    }
+}
+
+#[sim::test]
 fn first_records_that_are_damaged_on_the_other_replica_do_not_count_as_deleted() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(0..1));
     let mut repair = replica.log.repairs().remove(0);
