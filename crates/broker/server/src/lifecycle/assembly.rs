@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicI64;
 
 use arc_swap::ArcSwap;
 use config::{BrokerConfig, Listener};
+use controller::Assignment;
 use host::threads::{self, JoinHandle, Receiver};
 use host::{HashMap, Host};
 use net::Sockets;
@@ -22,7 +23,6 @@ use crate::lifecycle::publisher::{Publisher, Queue, Update};
 use crate::log_dirs::LogDirs;
 use crate::log_dirs::directories::Directories;
 use crate::log_dirs::producer_memory::ProducerMemory;
-use crate::membership::assignments::Event;
 use crate::membership::{Incarnation, Membership};
 use crate::meters::Meters;
 use crate::meters::traces::Tracer;
@@ -62,7 +62,7 @@ impl Assembly<'_> {
     /// Returns a node that takes part in the quorum, but serves no listener yet.
     pub(super) async fn finish(
         self,
-        events: UnboundedSender<Event>,
+        assigned: UnboundedSender<Assignment>,
         status: Arc<BrokerStatus>,
         http: Option<HttpListener>,
         registry: Option<HttpListener>,
@@ -82,7 +82,7 @@ impl Assembly<'_> {
         let listeners = self.listeners;
         let broker = Arc::new(self.into_broker(quorum, published, stopped));
         Ok(Server {
-            publisher: spawn_publisher(publisher(&broker, publish, events), updates).map_err(StartError::Thread)?,
+            publisher: spawn_publisher(publisher(&broker, publish, assigned), updates).map_err(StartError::Thread)?,
             network: Network::new(Arc::new(api::Requests::new(Arc::clone(&broker)))),
             broker,
             cleaner: None,
@@ -183,7 +183,7 @@ impl Assembly<'_> {
 fn publisher(
     broker: &Broker,
     published: watch::Sender<Arc<CommittedImage>>,
-    events: UnboundedSender<Event>,
+    assigned: UnboundedSender<Assignment>,
 ) -> Publisher {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Publisher {
@@ -191,6 +191,7 @@ fn publisher(
         node_id: broker.node.id,
         clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,
+        membership: Arc::clone(&broker.membership),
         directories: Arc::clone(&broker.log_dirs.directories),
         partitions: Arc::clone(&broker.partitions.served),
         replicas: Arc::clone(&broker.partitions.replicas),
@@ -202,7 +203,7 @@ fn publisher(
         quotas: Arc::clone(&broker.security.quotas),
         config: Arc::clone(&broker.node.config),
         published,
-        events,
+        assigned,
         unusable: HashMap::default(),
         cluster_id: broker.node.cluster_id.clone(),
         starts: Starts::new(&broker.partitions.tier),

@@ -28,8 +28,7 @@ use crate::coordinators::shell::{CoordinatedTopic, PartitionLog};
 use crate::coordinators::transactions::Transactions;
 use crate::log_dirs::directories::{Directories, LogLocation, MissingRecords, OpenDirectory};
 use crate::log_dirs::log_settings;
-use crate::membership::assignments::Event;
-use crate::membership::{Incarnation, stored_epoch};
+use crate::membership::{Incarnation, Membership, assignments, stored_epoch};
 use crate::node::internal_topics::METADATA;
 use crate::node::{Node, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
@@ -107,6 +106,7 @@ pub(crate) struct Publisher {
     pub(crate) node_id: i32,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) incarnation: Incarnation,
+    pub(crate) membership: Arc<Membership>,
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<ServedPartitions>,
     pub(crate) replicas: Arc<Replicas>,
@@ -118,8 +118,8 @@ pub(crate) struct Publisher {
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) config: Arc<ArcSwap<BrokerConfig>>,
     pub(crate) published: watch::Sender<Arc<CommittedImage>>,
-    /// Sends changes of the log directories to the task that reports them to the controller.
-    pub(crate) events: UnboundedSender<Event>,
+    /// Sends the directories of replicas to the task that reports them to the controller.
+    pub(crate) assigned: UnboundedSender<Assignment>,
     /// Partitions whose logs are unusable. They are retried.
     pub(crate) unusable: HashMap<(Uuid, i32), Unusable>,
     pub(crate) cluster_id: String,
@@ -238,12 +238,7 @@ impl Publisher {
             self.resign(&partition.log.id().topic, partition.log.id().partition);
         }
         self.replicas.remove_in(dir);
-        self.report(Event::Offline);
-    }
-
-    /// The receiver is gone if the broker is stopping.
-    fn report(&self, event: Event) {
-        let _ = self.events.send(event);
+        assignments::report_failure(&self.membership, &self.directories);
     }
 
     /// Applies the metadata that was loaded at startup, or from the snapshot of a controller.
@@ -668,7 +663,8 @@ impl Publisher {
         }?;
         if directory.id != assigned && !self.is_witness() {
             let (topic_id, partition, directory) = (topic.id, number, directory.id);
-            self.report(Event::Assigned(Assignment { topic_id, partition, directory }));
+            // The receiver is gone if the broker is stopping.
+            let _ = self.assigned.send(Assignment { topic_id, partition, directory });
         }
         Ok(LocatedLog { log, directory: directory.clone(), former })
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use config::keys::broker::{CONTROLLER_QUORUM_AUTO_JOIN_ENABLE, YEOUL_LOGIN_TIMEOUT_MS};
 use config::{BrokerConfig, ConfigError, Listener, SecurityProtocol};
+use controller::Assignment;
 use futures::future::BoxFuture;
 use host::Host;
 use net::{Budget, Sockets};
@@ -18,10 +19,9 @@ use crate::coordinators::groups::group_replicas;
 use crate::coordinators::transactions;
 use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
-use crate::membership::assignments::{self, Event};
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{
-    active_controller, addresses, health, pulses, registration, second_quorum, single_node, voters,
+    active_controller, addresses, assignments, health, pulses, registration, second_quorum, single_node, voters,
 };
 use crate::monitoring::http;
 use crate::monitoring::sampling;
@@ -116,7 +116,7 @@ impl Server {
         let registry = http::registry::start(&host, &config, &status, &certificates).await?;
         let directories = Arc::new(log_dirs::open(&host, &config, &loaded, &options)?);
         let cluster_id = loaded.directories.into_iter().next().map(|first| first.cluster_id).unwrap_or_default();
-        let (event_sender, events) = unbounded_channel();
+        let (assign, assigned) = unbounded_channel();
         let assembly = Assembly {
             host,
             sockets,
@@ -130,8 +130,8 @@ impl Server {
             listeners: &listeners,
             certificates,
         };
-        let mut server = assembly.finish(event_sender, status, http, registry).await?;
-        let Err(error) = server.serve(listeners, events, &options).await else { return Ok(server) };
+        let mut server = assembly.finish(assign, status, http, registry).await?;
+        let Err(error) = server.serve(listeners, assigned, &options).await else { return Ok(server) };
         match (error, server.stop().await) {
             (StartError::Interrupted, Err(unclean)) => Err(unclean.into()),
             (error, _) => Err(error),
@@ -141,7 +141,7 @@ impl Server {
     async fn serve(
         &mut self,
         mut listeners: Listeners,
-        events: UnboundedReceiver<Event>,
+        assigned: UnboundedReceiver<Assignment>,
         options: &ServerOptions,
     ) -> Result<(), StartError> {
         let broker = Arc::clone(&self.broker);
@@ -181,7 +181,7 @@ impl Server {
             self.membership_tasks
                 .spawn(replacement::join_voters(Arc::clone(&broker), listeners.advertised_controllers));
         }
-        drop(tokio::spawn(assignments::run(Arc::clone(node), Arc::clone(membership), Arc::clone(directories), events)));
+        drop(tokio::spawn(assignments::run(Arc::clone(node), assigned)));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
         Ok(())
     }
@@ -212,6 +212,7 @@ impl Server {
             biased;
             loaded = self.load_metadata() => loaded,
             () = options.interrupt.notified() => Err(StartError::Interrupted),
+            reason = self.broker.membership.failed() => Err(StartError::Join(reason)),
             reason = voters::explain_wait(&self.broker.node, options.on_wait), if has_peers => Err(StartError::Join(reason)),
             never = close_connections(clients) => match never {},
         }

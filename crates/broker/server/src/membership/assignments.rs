@@ -17,46 +17,25 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Apache Kafka's controller accepts no more assignments in a request.
 const ASSIGNMENTS_MAX: usize = 2250;
 
-/// A change of the log directories.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
-    /// A replica was assigned to a log directory.
-    Assigned(Assignment),
-    /// A log directory went offline.
-    Offline,
-}
-
 /// The newest unreported assignment of each partition.
 type Unreported = BTreeMap<(Uuid, i32), Assignment>;
 
-/// Reports changes until the broker stops.
-pub(crate) async fn run(
-    node: Arc<Node>,
-    membership: Arc<Membership>,
-    directories: Arc<Directories>,
-    events: UnboundedReceiver<Event>,
-) {
+/// Reports assignments until the broker stops.
+pub(crate) async fn run(node: Arc<Node>, assigned: UnboundedReceiver<Assignment>) {
     let mut stopping = node.stopping.clone();
     tokio::select! {
         biased;
         _ = stopping.wait_for(|stopping| *stopping) => {}
-        _ = report_all(&node, &membership, &directories, events) => {}
+        _ = report_all(&node, assigned) => {}
     }
 }
 
-async fn report_all(
-    node: &Node,
-    membership: &Membership,
-    directories: &Directories,
-    mut events: UnboundedReceiver<Event>,
-) -> Option<()> {
+async fn report_all(node: &Node, mut assigned: UnboundedReceiver<Assignment>) -> Option<()> {
     let mut unreported = Unreported::new();
     loop {
-        while unreported.is_empty() || !events.is_empty() {
-            match events.recv().await? {
-                Event::Assigned(new) => drop(unreported.insert((new.topic_id, new.partition), new)),
-                Event::Offline => report_failure(membership, directories),
-            }
+        while unreported.is_empty() || !assigned.is_empty() {
+            let new = assigned.recv().await?;
+            unreported.insert((new.topic_id, new.partition), new);
         }
         if let Err(error) = report_some(node, &mut unreported).await {
             tracing::warn!(error, "cannot report the log directories to the controller; retrying");
@@ -65,7 +44,8 @@ async fn report_all(
     }
 }
 
-fn report_failure(membership: &Membership, directories: &Directories) {
+/// Reports an offline directory in the next heartbeat, and ends a node that needs it, also during its start.
+pub(crate) fn report_failure(membership: &Membership, directories: &Directories) {
     membership.directories_changed.notify_one();
     fatal_reason(directories).into_iter().for_each(|reason| membership.fail(reason));
 }

@@ -251,6 +251,22 @@ fn a_broker_with_another_cluster_id_or_a_used_node_id_does_not_start() {
 }
 
 #[test]
+fn a_start_that_waits_for_the_controller_ends_when_its_disk_fails() {
+    simulate(async |network| {
+        let servers = start_all(&pair(network)).await;
+        let duplicate = Machine::new(network, 3, "broker", 1).with("node.id", "2");
+        // The metadata does not change any more, so only the next checkpoint meets the failure.
+        let fail = async {
+            sleep(5 * SECOND).await;
+            duplicate.disk.fail_writes("/data", std::io::ErrorKind::Other);
+        };
+        let (error, ()) = join(duplicate.start_error(), fail).await;
+        assert!(error.contains("cannot run without this log directory"), "{error}");
+        stop_all(servers).await;
+    });
+}
+
+#[test]
 fn a_broker_fails_when_it_learns_that_another_process_has_replaced_it() {
     simulate(async |network| {
         let machines = pair(network);
