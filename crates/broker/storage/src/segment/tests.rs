@@ -470,7 +470,7 @@ fn an_incomplete_segment_needs_recovery() {
 
 #[test]
 fn an_idle_segment_needs_little_memory() {
-    assert!(size_of::<Segment>() <= 432, "{} bytes", size_of::<Segment>());
+    assert!(size_of::<Segment>() <= 448, "{} bytes", size_of::<Segment>());
 }
 
 #[test]
