@@ -280,8 +280,9 @@ mod tests {
         let mut layout = Layout::of(1..=3, 1..=3);
         layout.features.enable_tiering(&SeededRandom::new(0));
         scenario(layout, |cluster| {
-            let bucket = &cluster.clients.tiers.bucket;
-            let has_identity = || bucket.state().objects.keys().any(|key| key.ends_with(".identity"));
+            let Tiers { bucket, newest, .. } = &*cluster.clients.tiers;
+            // Until the metadata has the identity, a new caretaker cannot tell the store from a mount point.
+            let has_identity = || newest.borrow().image.tiers.store_id().is_some();
             cluster.run_until("the store has its identity", |_| has_identity());
             let duration = Duration::from_secs(3);
             bucket.state().outages.extend((1..=3).map(|id| (id, (Outage::Unmounted, uptime() + duration, 1))));
