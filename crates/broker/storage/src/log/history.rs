@@ -83,14 +83,20 @@ impl Log {
         Ok(store_whole(disk, &path, &producer_snapshot::encode(history, self.partition_dir.snapshot_stamp()))?)
     }
 
-    /// Leaves a snapshot at the next log start, or else an empty file, so that a start notices the loss. A missing file means "no producers".
-    pub(super) fn reserve_snapshot(&self, offset: i64) {
-        if offset > self.first_segment_offset()
-            && let Err(error) = self.keep_producers_at(offset)
-        {
-            tracing::warn!(log = %self.id, %error, "cannot restore a producer snapshot before its records leave the disk");
-            let _ =
-                self.partition_dir.disk.open(&snapshot_path(&self.partition_dir, offset), host::OpenMode::ReadWrite);
+    /// Leaves a snapshot at the next log start, and returns whether the earlier segments may go. They stay while their producers do not fit
+    /// on the disk. After other errors, an empty file lets a start notice the loss. A missing file means "no producers".
+    #[must_use]
+    pub(super) fn reserve_snapshot(&self, offset: i64) -> bool {
+        if offset <= self.first_segment_offset() {
+            return true;
         }
+        let Err(error) = self.keep_producers_at(offset) else { return true };
+        // All replicas can be full at once, so no other one may have these producers.
+        if error.is_disk_full() && self.producer_count() > 0 {
+            return false;
+        }
+        tracing::warn!(log = %self.id, %error, "cannot restore a producer snapshot before its records leave the disk");
+        let _ = self.partition_dir.disk.open(&snapshot_path(&self.partition_dir, offset), host::OpenMode::ReadWrite);
+        true
     }
 }

@@ -123,7 +123,9 @@ impl Log {
         {
             return Ok(None);
         }
-        self.reserve_snapshot(plan.start);
+        if !self.reserve_snapshot(plan.start) {
+            return Ok(None);
+        }
         self.submit_start(plan.start)
     }
 
@@ -173,14 +175,13 @@ impl Log {
         Ok(true)
     }
 
-    /// Deletes expired segments that are on disk, and returns their number. Needs no disk space, because it does not write to the journal.
+    /// Deletes expired segments that are on disk, and returns their number. Works on a full disk, because it does not write to the journal.
     /// After a crash, the log can therefore start before its first segment, until its role or a repair raises the start.
     pub(crate) fn drop_expired_segments(&self, now_ms: i64) -> Result<usize, StorageError> {
         let Some(plan) = self.plan_retention(now_ms)? else { return Ok(0) };
         let start = plan.start.min(self.recovery_point());
         let bases: Vec<i64> = self.segments.read().iter().map(|segment| segment.base_offset()).collect();
-        if let Some(base) = bases.into_iter().rev().find(|base| *base <= start) {
-            self.reserve_snapshot(base);
+        if let Some(base) = bases.into_iter().rev().find(|base| *base <= start && self.reserve_snapshot(*base)) {
             self.raise_start(base);
         }
         self.drop_segments_below_start()
@@ -189,6 +190,11 @@ impl Log {
     /// Removes segments below the log start offset from the log, and returns their number. Deletes their files after
     /// `file.delete.delay.ms`, so that readers can finish.
     pub(crate) fn drop_segments_below_start(&self) -> Result<usize, StorageError> {
+        let removed_count = self.segments_below_start().len();
+        let first_kept = self.segments.read().get(removed_count).map(|segment| segment.base_offset());
+        if self.producer_count() > 0 && first_kept.is_some_and(|base| !self.reserve_snapshot(base)) {
+            return Ok(0);
+        }
         let mut state = self.destage.lock();
         let removed = self.segments_below_start();
         if removed.is_empty() || self.is_deleted() {

@@ -340,9 +340,8 @@ fn no_start_hides_a_lowered_timestamp_behind_a_new_time_index() {
     }
 }
 
-#[sim::test]
-fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_disk() {
-    let mut machine = Machine::new();
+/// Returns a log with 41 producers and no snapshot. Only the last batch has not expired.
+fn without_snapshots(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
     machine.disk.set_size_bytes(Some(64 << 20));
     let (dir, log) = machine.start(by_age(HOUR_MS));
     let batch = |producer_id, timestamp| {
@@ -356,8 +355,36 @@ fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_dis
     dir.checkpoint().unwrap();
     // A crash can lose them, because they are not flushed.
     machine.files(".snapshot").iter().for_each(|name| machine.disk.remove_file(&log.dir().join(name)).unwrap());
+    (dir, log)
+}
+
+fn fill_disk(machine: &Machine) {
     let space = machine.disk.space(Path::new(DIR)).unwrap();
     machine.disk.set_size_bytes(Some(space.total_bytes - space.usable_bytes));
+}
+
+#[sim::test]
+fn deleted_segments_stay_until_their_producers_fit_on_the_disk() {
+    let mut machine = Machine::new();
+    let (_dir, log) = without_snapshots(&mut machine);
+    let segments = machine.files(".log");
+    machine.disk.remove_file(&Path::new(DIR).join("yeoul.reserve")).unwrap();
+    fill_disk(&machine);
+    log.advance_log_start(40).unwrap();
+    assert_eq!(machine.files(".log"), segments);
+    machine.disk.set_size_bytes(None);
+    log.advance_log_start(40).unwrap();
+    assert!(machine.files(".log").len() < segments.len());
+    machine.disk.lose_power(&SeededRandom::new(1));
+    let (_dir, log) = machine.start(by_age(HOUR_MS));
+    assert_eq!(log.producer_count(), 41);
+}
+
+#[sim::test]
+fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_disk() {
+    let mut machine = Machine::new();
+    let (dir, log) = without_snapshots(&mut machine);
+    fill_disk(&machine);
     dir.apply_retention().unwrap();
     machine.disk.set_size_bytes(None);
     assert!(log.log_start_offset() > 0);
