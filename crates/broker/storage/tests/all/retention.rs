@@ -352,14 +352,17 @@ fn without_snapshots(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
         append(&log, batch(producer_id, NOW_MS - 48 * HOUR_MS));
     }
     append(&log, batch(40, NOW_MS));
-    dir.checkpoint().unwrap();
+    dir.checkpoint().expect("the disk has space");
     // A crash can lose them, because they are not flushed.
-    machine.files(".snapshot").iter().for_each(|name| machine.disk.remove_file(&log.dir().join(name)).unwrap());
+    machine
+        .files(".snapshot")
+        .iter()
+        .for_each(|name| machine.disk.remove_file(&log.dir().join(name)).expect("it exists"));
     (dir, log)
 }
 
 fn fill_disk(machine: &Machine) {
-    let space = machine.disk.space(Path::new(DIR)).unwrap();
+    let space = machine.disk.space(Path::new(DIR)).expect("the directory exists");
     machine.disk.set_size_bytes(Some(space.total_bytes - space.usable_bytes));
 }
 
