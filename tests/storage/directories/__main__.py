@@ -94,6 +94,7 @@ def count_records(broker, topic, partition):
     while True:
         error, high_watermark, data = wait_until(
             lambda at=offset: served(fetched(broker, topic, partition, at)), 30, f"{topic}-{partition} responds")
+        check(error == 0, f"a fetch of {topic}-{partition} at offset {offset} fails with error {error}")
         while len(data) >= 61:
             base, length = struct.unpack_from(">qi", data)
             if len(data) < 12 + length:
@@ -388,7 +389,10 @@ def failing_disk(home):
             broker.ended("SIGTERM")
     with Mounted(home / "other", "-o", "loop", str(image)), broker:
         for number in range(PARTITIONS):
-            check(count_records(broker, "t", number) >= (1 if number in failing else 2), "an acknowledged record is missing")
+            count = count_records(broker, "t", number)
+            if count < (1 if number in failing else 2):
+                answer = fetched(broker, "t", number, 0)[:2]
+                check(False, f"t-{number} has only {count} records. The failed disk had {failing}. Error and high watermark now: {answer}")
             produced(broker, "t", number, b"third")
         broker.stop()
 
