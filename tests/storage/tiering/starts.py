@@ -61,7 +61,7 @@ def running_transaction(cluster):
 def other_store(cluster):
     """a follower with another store catches up from its leader, keeps its segments, and says why"""
     topic, node = History(cluster, "unshared", [1, 2], ALONE).add().wait_until_only_in_tier(), cluster[2]
-    cluster.until(lambda: topic.segments(node)[0] == 200, "the follower deletes its segments too")
+    cluster.until(lambda: topic.segments(node)[:1] == [200], "the follower deletes its segments too")
     topic.keep_local().add(5)
     node.stop()
     topic.add()
