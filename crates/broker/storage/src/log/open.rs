@@ -159,10 +159,12 @@ fn load(
         // The file can contain epochs of truncated records. The batches after the recovery point determine these epochs again.
         epochs.truncate_from_end(files.recovery_point);
     }
-    let at_most = if files.clean { i64::MAX } else { files.recovery_point };
+    // Retention can pass the stored recovery point. Only the snapshot at the first segment has the producers of the deleted records.
+    let first_base = bases.first().map_or(0, |(base, _)| *base);
+    let at_most = if files.clean { i64::MAX } else { files.recovery_point.max(first_base) };
     let snapshots = files.snapshots();
     remove_snapshots_above(partition_dir, &snapshots, at_most);
-    let within = bases.first().map_or(0, |(base, _)| *base)..=at_most;
+    let within = first_base..=at_most;
     let snapshot =
         newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, &bases), files.was_compacted);
     let is_segment = |offset: i64| bases.iter().any(|(base, _)| *base == offset);

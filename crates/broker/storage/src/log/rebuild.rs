@@ -106,8 +106,9 @@ impl Log {
             let open = segment.open_at_start().filter(|open| is_current(open, segment.base_offset(), &segments))?;
             Some((segment.clone(), open))
         });
-        // No record precedes the first segment.
-        known.or_else(|| Some((first.clone(), OpenTransactions::default())))
+        // A repair can restore the records before the first segment. Compaction can have removed their markers.
+        let open_at_first = || first.open_at_start().filter(|_| !self.may_be_compacted()).unwrap_or_default();
+        known.or_else(|| Some((first.clone(), open_at_first())))
     }
 
     /// Adds all batches of a segment to a scan. Returns the lock that keeps the segment unchanged, or `None` after a cancellation.

@@ -266,6 +266,24 @@ fn missing_first_segments_raise_the_log_start_only_as_far_as_no_replica_has_them
 }
 
 #[sim::test]
+fn a_transaction_stays_open_if_a_crash_follows_deletions_above_the_stored_recovery_point() {
+    let batches = with_abort_at(159);
+    let replica = Replica::with(&batches[..158]);
+    replica.log.append_fetched(batches[158].clone(), EPOCH).unwrap().wait().unwrap();
+    // Retention on a full disk leaves these files.
+    let snapshot = replica.segments()[1].with_extension("snapshot");
+    replica.disk.open(&snapshot, OpenMode::Existing).unwrap().sync_data().unwrap();
+    replica.remove(0..1);
+    let checkpoint = replica.log.dir().with_file_name("recovery-point-offset-checkpoint");
+    storage::files::store_whole(&replica.disk, &checkpoint, b"0\n1\nt 0 0\n").unwrap();
+    let replica = replica.crash(1);
+    assert_eq!(replica.log.producer_count(), 1);
+    replica.log.append_fetched(batches[159].clone(), EPOCH).unwrap().wait().unwrap();
+    replica.repair(&[&Replica::with(&batches)]).unwrap();
+    assert_eq!(replica.log.aborted_transactions(5, 6).unwrap().len(), 1);
+}
+
+#[sim::test]
 fn an_accepted_loss_keeps_the_damaged_bytes_and_the_abort_and_a_follower_can_copy_the_log() {
     let batches = with_abort_at(8);
     let [replica, other] = [(); 2].map(|()| Replica::with(&batches));
