@@ -11,7 +11,7 @@ use super::{FileError, Malformed, line_file, whole};
 
 /// Name of the file.
 pub const NAME: &str = "leader-epoch-checkpoint";
-/// A file with this extension has the CRC-32C of a list with several epochs. Apache Kafka ignores it.
+/// A file with this extension has the CRC-32C of a list with several epochs, and then its complement. Apache Kafka ignores it.
 const CHECKSUM_EXTENSION: &str = "crc";
 
 /// The start of a leader epoch.
@@ -202,25 +202,32 @@ pub(crate) fn load(disk: &dyn Disk, path: &Path) -> Result<LeaderEpochs, FileErr
 /// # Errors
 /// Those of [`store_whole`](super::store_whole).
 pub fn store(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Result<(), FileError> {
+    // The old checksum would refute the new list after a crash. The next step flushes the directory.
+    let _ = disk.remove_file(&path.with_extension(CHECKSUM_EXTENSION));
     whole::store_whole(disk, path, encode(epochs).as_bytes())?;
     if let Some(checksum) = checksum(epochs) {
         // It needs no flush. Without it, a start only compares more batches.
         let file = disk.open(&path.with_extension(CHECKSUM_EXTENSION), OpenMode::ReadWrite);
-        let _ = file.and_then(|file| file.write_all_at(&checksum, 0));
+        let _ = file.and_then(|file| file.write_all_at(&encode_checksum(checksum), 0));
     }
     Ok(())
 }
 
-/// Returns whether the epochs from the file at `path` match their checksum, if they have one.
+/// Returns whether the epochs from the file at `path` match their checksum, if they have one. A torn checksum proves nothing.
 pub(crate) fn match_checksum(disk: &dyn Disk, path: &Path, epochs: &LeaderEpochs) -> Option<bool> {
     let computed = checksum(epochs)?;
     let stored = whole::load_whole(disk, &path.with_extension(CHECKSUM_EXTENSION)).ok()??;
-    Some(stored == computed)
+    let value = u32::from_be_bytes(*stored.first_chunk::<4>()?);
+    (stored == encode_checksum(value)).then_some(value == computed)
+}
+
+fn encode_checksum(checksum: u32) -> Vec<u8> {
+    [checksum, !checksum].map(u32::to_be_bytes).concat()
 }
 
 /// A single epoch needs no checksum, because each batch confirms it.
-fn checksum(epochs: &LeaderEpochs) -> Option<[u8; 4]> {
-    (epochs.starts.len() > 1).then(|| crc32c::crc32c(encode(epochs).as_bytes()).to_be_bytes())
+fn checksum(epochs: &LeaderEpochs) -> Option<u32> {
+    (epochs.starts.len() > 1).then(|| crc32c::crc32c(encode(epochs).as_bytes()))
 }
 
 #[cfg(test)]

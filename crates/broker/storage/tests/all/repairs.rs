@@ -499,6 +499,22 @@ fn a_flipped_epoch_reaches_no_reader_and_is_repaired_also_without_another_replic
 }
 
 #[sim::test]
+fn a_torn_checksum_does_not_let_a_flipped_epoch_replace_the_epoch_file() {
+    let batches = in_epochs(&[0, 1, 1]);
+    let source = Replica::with(&batches);
+    for torn in [&[][..], &[0; 8], &[7; 4], &[7; 8]] {
+        let replica = Replica::with(&batches).restart(|it| {
+            it.flip(&batches[0], [122]);
+            storage::files::store_whole(&it.disk, &it.epoch_file().with_extension("crc"), torn).unwrap();
+        });
+        assert_eq!(replica.log.epochs(), source.log.epochs(), "{torn:?}");
+        assert_eq!(replica.scan_suspects(), [(0, 1)]);
+        replica.repair(&[&source]).unwrap();
+        assert_eq!(replica.verified(), Some(batches.concat()), "{torn:?}");
+    }
+}
+
+#[sim::test]
 fn a_flipped_digit_of_the_epoch_file_is_corrected_by_the_start_or_else_by_a_replica() {
     let batches = in_epochs(&EPOCHS);
     let source = Replica::with(&batches);
