@@ -205,6 +205,8 @@ fn publisher(
         published,
         assigned,
         unusable: HashMap::default(),
+        has_strays: false,
+        removed_unopened: HashMap::default(),
         cluster_id: broker.node.cluster_id.clone(),
         starts: Starts::new(&broker.partitions.tier),
     }

@@ -122,6 +122,10 @@ pub(crate) struct Publisher {
     pub(crate) assigned: UnboundedSender<Assignment>,
     /// Partitions whose logs are unusable. They are retried.
     pub(crate) unusable: HashMap<(Uuid, i32), Unusable>,
+    /// Whether stray logs still need their new names. A full disk prevents the rename, so it is retried.
+    pub(crate) has_strays: bool,
+    /// The removed replicas whose logs could be neither opened nor renamed. They count as strays.
+    pub(crate) removed_unopened: HashMap<(Uuid, i32), TopicPartition>,
     pub(crate) cluster_id: String,
     pub(crate) starts: Starts,
 }
@@ -180,7 +184,7 @@ impl Publisher {
         }
     }
 
-    /// Waits for the next event. Returns `Some(None)` when unusable logs or the epoch need a retry, and `None` when the queue is closed.
+    /// Waits for the next event. Returns `Some(None)` when unusable logs, strays or the epoch need a retry, and `None` when the queue is closed.
     fn next(
         &self,
         updates: &Receiver<Update>,
@@ -188,7 +192,7 @@ impl Publisher {
         lacks_epoch: bool,
     ) -> Option<Option<Update>> {
         self.replicas.faults.set_unusable(self.unusable.values().map(|unusable| unusable.fault.clone()).collect());
-        if self.unusable.is_empty() && !lacks_epoch {
+        if self.unusable.is_empty() && !self.has_strays && !lacks_epoch {
             return updates.recv().ok().map(Some);
         }
         // Frequent updates must not postpone the retry.
@@ -204,9 +208,12 @@ impl Publisher {
         }
     }
 
-    /// Tries again to use the unusable logs.
+    /// Tries again to rename the strays, and to use the unusable logs.
     fn retry(&mut self) {
         let committed = self.published.get();
+        if self.has_strays {
+            self.rename_strays(&committed);
+        }
         let unusable: Vec<_> = self.unusable.iter().map(|(key, unusable)| (*key, unusable.is_new)).collect();
         for ((topic_id, number), is_new) in unusable {
             match committed.image.topics.by_id(topic_id) {
@@ -354,7 +361,9 @@ impl Publisher {
         if let Some(opened) = self.directories.online().find(|opened| opened.dir.is_unopened(&name))
             && let Err(error) = opened.dir.rename_strays(std::slice::from_ref(&name))
         {
-            tracing::error!(%error, "cannot set the damaged log of a removed replica aside");
+            tracing::error!(%error, "cannot set the damaged log of a removed replica aside; retrying every second");
+            self.removed_unopened.insert((topic.id, number), name.clone());
+            self.has_strays = true;
         }
         let mut stored = self.directories.online().filter_map(|opened| opened.dir.log(&name));
         // A power failure can take the topic id of a new log.
@@ -453,6 +462,7 @@ impl Publisher {
     }
 
     fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
+        self.removed_unopened.remove(&(topic.id, number));
         match self.apply_replica(assigned) {
             // A restart that keeps failing logs its reason only once.
             Ok(()) if self.starts.will_restart((topic.id, number)) => {}
@@ -671,17 +681,26 @@ impl Publisher {
 
     /// Marks logs as stray if the metadata does not know their partitions, for example because the topic was deleted while this broker was
     /// down.
-    fn rename_strays(&self, committed: &CommittedImage) {
+    fn rename_strays(&mut self, committed: &CommittedImage) {
+        let is_repeated = std::mem::take(&mut self.has_strays);
         for OpenDirectory { dir, .. } in self.directories.online() {
+            let unopened = self.removed_unopened.values().filter(|name| dir.is_unopened(name));
             let strays: Vec<TopicPartition> = dir
                 .logs()
                 .iter()
                 .filter(|log| &*log.id().topic != METADATA && !is_known(committed, log.id()))
                 .map(|log| log.id().topic_partition())
+                .chain(unopened.cloned())
                 .collect();
             if let Err(error) = dir.rename_strays(&strays) {
-                tracing::error!(%error, "cannot rename stray partition directories");
+                self.has_strays = true;
+                if !is_repeated {
+                    tracing::error!(%error, "cannot rename stray partition directories; retrying every second");
+                }
             }
+        }
+        if !self.has_strays {
+            self.removed_unopened.clear();
         }
     }
 }
