@@ -31,6 +31,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The controller learns only the obstacles that have lasted for about this time.
 const LASTING: Duration = Duration::from_millis(800);
+/// An attempt also lasts while the process is paused or a disk hangs. Such a fault must not delay a receipt twice.
+const REST_MAX: Duration = Duration::from_secs(30);
 
 /// The erasures that the log directories obey.
 #[derive(Default)]
@@ -102,8 +104,7 @@ impl Eraser {
         loop {
             let (begin, is_lasting) = (Instant::now(), pause >= LASTING);
             let is_done = self.advance(&erasures, is_lasting).await;
-            // Long attempts that keep failing must leave the disk to the clients.
-            let rest = if is_lasting { begin.elapsed() } else { Duration::ZERO };
+            let rest = rest_after(begin.elapsed(), is_lasting);
             if !self.recheck(&erasures, Instant::now() + pause + rest).await {
                 match is_done {
                     true => erasures.changed.notified().await,
@@ -226,6 +227,11 @@ impl Topic {
     }
 }
 
+/// Returns the addition to the pause after an attempt. Long attempts that keep failing must leave the disk to the clients.
+fn rest_after(attempt: Duration, is_lasting: bool) -> Duration {
+    if is_lasting { attempt.min(REST_MAX) } else { Duration::ZERO }
+}
+
 fn entries_of(requests: &[Arc<ErasureRecord>]) -> impl Iterator<Item = &ErasureEntry> {
     requests.iter().flat_map(|request| &request.entries)
 }
@@ -276,4 +282,17 @@ fn erase_outside_logs(
         }
     }
     obstacle.unwrap_or(Outcome::Removed { strays })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_rest_grows_with_an_attempt_but_does_not_repeat_a_stall() {
+        let (rewrite, stall) = (Duration::from_secs(10), Duration::from_secs(1200));
+        assert_eq!(rest_after(rewrite, false), Duration::ZERO);
+        assert_eq!(rest_after(rewrite, true), rewrite);
+        assert_eq!(rest_after(stall, true), REST_MAX);
+    }
 }
