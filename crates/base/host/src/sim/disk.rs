@@ -145,6 +145,11 @@ impl SimDisk {
         self.machine.state.lock().faults.of_next_flushes.push((path_part.to_owned(), kind));
     }
 
+    /// Makes renames fail whose new path contains `path_part`. On a real disk, a longer name can need space.
+    pub fn fail_renames(&self, path_part: &str, kind: io::ErrorKind) {
+        self.machine.state.lock().faults.of_renames.push((path_part.to_owned(), kind));
+    }
+
     /// Makes reads fail for all files whose path contains `path_part`.
     pub fn fail_reads(&self, path_part: &str, kind: io::ErrorKind) {
         self.machine.state.lock().faults.of_reads.push((path_part.to_owned(), kind));
@@ -259,6 +264,7 @@ impl Disk for SimDisk {
             if !state.names.contains_key(from) {
                 return Err(io::ErrorKind::NotFound.into());
             }
+            state.faults.check_rename(to)?;
             state.change_names(NameChange::Rename(from.to_owned(), to.to_owned()));
             Ok(())
         })

@@ -51,6 +51,8 @@ pub(super) struct Faults {
     pub(super) of_changes: Errors,
     /// Each of these errors happens once.
     pub(super) of_next_flushes: Errors,
+    /// These errors match the new path.
+    pub(super) of_renames: Errors,
     random: Vec<RandomFault>,
     counts: [u64; DiskFault::ALL.len()],
 }
@@ -76,6 +78,10 @@ impl Faults {
 
     pub(super) fn check_change(&self, path: &Path) -> io::Result<()> {
         check(&self.of_changes, path)
+    }
+
+    pub(super) fn check_rename(&self, to: &Path) -> io::Result<()> {
+        check(&self.of_renames, to)
     }
 
     /// Returns how many of these bytes the write stores.

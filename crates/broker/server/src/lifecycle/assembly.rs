@@ -1,5 +1,6 @@
 //! Creates the parts of a node and connects them.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
@@ -206,7 +207,7 @@ fn publisher(
         assigned,
         unusable: HashMap::default(),
         has_strays: false,
-        removed_unopened: HashMap::default(),
+        removed_unopened: BTreeMap::new(),
         cluster_id: broker.node.cluster_id.clone(),
         starts: Starts::new(&broker.partitions.tier),
     }

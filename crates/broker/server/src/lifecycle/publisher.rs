@@ -125,7 +125,7 @@ pub(crate) struct Publisher {
     /// Whether stray logs still need their new names. A full disk prevents the rename, so it is retried.
     pub(crate) has_strays: bool,
     /// The removed replicas whose logs could be neither opened nor renamed. They count as strays.
-    pub(crate) removed_unopened: HashMap<(Uuid, i32), TopicPartition>,
+    pub(crate) removed_unopened: BTreeMap<(Uuid, i32), TopicPartition>,
     pub(crate) cluster_id: String,
     pub(crate) starts: Starts,
 }

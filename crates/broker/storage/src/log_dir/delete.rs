@@ -181,8 +181,8 @@ impl LogDir {
     /// disk I/O.
     ///
     /// # Errors
-    /// Those of [`checkpoint`](LogDir::checkpoint), before any log changes. A later disk error or refusal can leave a log closed and
-    /// removed from the list, but with its old directory name.
+    /// Those of [`checkpoint`](LogDir::checkpoint), before any log changes. If a rename fails, its log
+    /// rejects reads and appends. It stays listed until another call succeeds, so that no new log takes its directory.
     pub fn rename_strays(&self, partitions: &[TopicPartition]) -> Result<(), StorageError> {
         if partitions.is_empty() {
             return Ok(());
@@ -190,13 +190,15 @@ impl LogDir {
         // After the checkpoint, all records are in the segments, and the journal no longer holds any of these logs.
         self.checkpoint()?;
         let mut deletions = self.deletions.lock();
+        // If a later rename fails, the checkpoint files must still lose the offsets of the renamed logs.
+        let unfinished = deletions.begin();
         for log in partitions.iter().filter_map(|partition| self.log(partition)) {
             log.close();
-            self.context.logs.write().remove(&log.id().topic_partition());
             log.delete(|| self.rename_stray(log.dir()))?;
+            self.context.logs.write().remove(&log.id().topic_partition());
         }
         self.remove_unopened(partitions, |dir| self.rename_stray(dir))?;
-        self.finish_deletions(deletions.begin())
+        self.finish_deletions(unfinished)
     }
 
     /// Renames the directory of a stray partition.

@@ -112,6 +112,25 @@ fn a_new_topic_inherits_no_offsets_from_an_unopened_log_of_the_same_name() {
 }
 
 #[sim::test]
+fn a_new_topic_does_not_take_the_directory_of_a_stray_whose_rename_has_failed() {
+    let disk = stopped();
+    let (dir, _) = open(&disk, 2).unwrap();
+    let new = TopicIdPartition::new("bad", Uuid([8; 16]), 0);
+    disk.fail_renames("-stray", ErrorKind::StorageFull);
+    assert!(dir.rename_strays(&[new.topic_partition()]).unwrap_err().is_disk_full());
+    assert!(matches!(dir.create_log(&new, small_segments()), Err(StorageError::OtherTopic(_))));
+
+    disk.heal();
+    dir.rename_strays(&[new.topic_partition()]).unwrap();
+    dir.create_log(&new, small_segments()).unwrap();
+    dir.close().unwrap();
+    drop(dir);
+    let (dir, _) = open(&disk, 3).unwrap();
+    assert_eq!(dir.lead_log(&new, small_segments()).unwrap().log_end_offset(), 0);
+    assert!(!disk.files("-stray").is_empty());
+}
+
+#[sim::test]
 fn a_damaged_first_batch_in_the_last_segment_does_not_take_the_partition_offline() {
     let disk = stopped();
     damage(&disk, false, 16, 99);

@@ -7,7 +7,7 @@ use host::Disk;
 use host::sim::DiskSpeed;
 use host::threads::uptime;
 use protocol::Uuid;
-use storage::files::{offset_checkpoint, partition_metadata};
+use storage::files::partition_metadata;
 
 use super::bad_machines::scenario;
 use super::disks::{quorum_state, read};
@@ -67,21 +67,19 @@ fn a_broker_stores_its_epoch_when_its_disk_has_space_again() {
     });
 }
 
-/// Found by seed 105840. The rename needs a checkpoint, which fails on a full disk.
+/// Found by seed 105840.
 #[test]
 fn a_broker_renames_a_stray_when_its_disk_has_space_again() {
     scenario(Layout::of(1..=1, 2..=4), |cluster| {
-        let [controller, broker] = [0, 1];
-        let (disk, dir) = (cluster.nodes[broker].disk.clone(), Path::new("/data/unknown-0"));
+        let broker = 1;
+        let disk = cluster.nodes[broker].disk.clone();
+        let dir = Path::new("/data/unknown-0");
         cluster.warm_up();
         cluster.nodes[broker].kill();
         disk.create_dir_all(dir).unwrap();
         partition_metadata::store(&disk, &dir.join(partition_metadata::NAME), Uuid([7; 16])).unwrap();
-        // The disk fills after the recovery, and before the registration.
-        cluster.nodes[controller].paused_until = uptime() + Duration::from_millis(600);
-        cluster.run_for(Duration::from_millis(500));
-        disk.fail_writes(offset_checkpoint::RECOVERY_POINT, std::io::ErrorKind::StorageFull);
-        cluster.run_for(Duration::from_secs(5));
+        disk.fail_renames("-stray", std::io::ErrorKind::StorageFull);
+        cluster.run_until("the node returns", |cluster| cluster.nodes[broker].serves_or_is_retired());
         assert!(disk.exists(dir), "the full disk prevents the rename");
         disk.heal();
         cluster.run_until("the broker renames the stray", |_| !disk.exists(dir));
