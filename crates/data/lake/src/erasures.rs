@@ -35,14 +35,26 @@ const REWRITING: &str = "the lake is rewriting the table's files";
 const NEEDS_ALTER: &str =
     "the lake needs the permission Alter on the topic. Grant it with `yeoul acls --add --operation Alter`";
 const RETRY_PAUSE_MIN: Duration = Duration::from_secs(10);
+const FIRST_RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How long a silent broker delays a discovery in which a known erasure is missing.
 const SECOND_OPINION_TIMEOUT: Duration = Duration::from_secs(2);
 /// Old metadata can also lack the only broker that knows a new erasure. This age exceeds that delay, and the error of a clock.
 const RECENT_MS: i64 = 2 * 60 * 60_000;
 
-/// Returns when to repeat work that has failed. The pause grows with the work, so that a competing process can finish it.
-pub fn retry_time(began: Instant) -> Instant {
-    Instant::now() + RETRY_PAUSE_MIN.max(10 * began.elapsed())
+/// The pauses between failed attempts.
+#[derive(Default)]
+pub struct Backoff {
+    pause: Duration,
+}
+
+impl Backoff {
+    /// Returns the pause after an attempt of this duration. It grows with the work, so that a competing process can
+    /// finish that work. A single long attempt can be a stall, so only repeated ones raise the limit.
+    pub fn pause_after(&mut self, attempt: Duration) -> Duration {
+        let limit = FIRST_RETRY_PAUSE_MAX.max(2 * self.pause);
+        self.pause = (10 * attempt).clamp(RETRY_PAUSE_MIN, limit);
+        self.pause
+    }
 }
 
 /// The erasures of the selected topics, without their entries.
@@ -178,8 +190,14 @@ pub struct Finisher {
     finished: HashSet<Uuid>,
     /// The erasures that have had an obstacle with this location. The text alone can be from another lake.
     revealed: HashSet<Uuid>,
-    /// The last error of a topic, and the time of the next attempt.
-    failures: HashMap<String, (String, Instant)>,
+    /// The last failure of each topic.
+    failures: HashMap<String, Failure>,
+}
+
+struct Failure {
+    text: String,
+    backoff: Backoff,
+    retry_at: Instant,
 }
 
 impl Finisher {
@@ -211,7 +229,7 @@ impl Finisher {
                 open.retain(|it| {
                     (is_awaited(it) && !self.has_confirmed(it)) || !self.finished.contains(&it.request.erasure_id)
                 });
-                if !open.is_empty() && self.failures.get(&name).is_none_or(|(_, retry)| *retry <= Instant::now()) {
+                if !open.is_empty() && self.failures.get(&name).is_none_or(|last| last.retry_at <= Instant::now()) {
                     self.attempt(Topic { name, id: Uuid::default(), cluster_id: cluster_id.clone() }, &open).await;
                 }
             }
@@ -223,7 +241,9 @@ impl Finisher {
     }
 
     async fn attempt(&mut self, topic: Topic, open: &[DescribedErasure]) {
-        let (began, earlier) = (Instant::now(), self.failures.remove(&topic.name).map(|(text, _)| text));
+        let began = Instant::now();
+        let last = self.failures.remove(&topic.name);
+        let earlier = last.as_ref().map(|last| last.text.clone());
         let Err(error) = self.advance(&topic, open, earlier.clone()).await else { return };
         let text = error.to_string();
         if earlier.as_ref() != Some(&text) {
@@ -244,7 +264,9 @@ impl Finisher {
             // The log has the error, and the next attempt reports it again.
             let _ = self.report(erasure, text.clone(), has_table).await;
         }
-        self.failures.insert(topic.name, (text, retry_time(began)));
+        let mut backoff = last.map(|last| last.backoff).unwrap_or_default();
+        let retry_at = Instant::now() + backoff.pause_after(began.elapsed());
+        self.failures.insert(topic.name, Failure { text, backoff, retry_at });
     }
 
     async fn advance(&mut self, topic: &Topic, open: &[DescribedErasure], failure: Option<String>) -> Result<()> {

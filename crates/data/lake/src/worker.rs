@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{Instrument, debug, info, info_span, warn};
 
-use crate::erasures::retry_time;
+use crate::erasures::Backoff;
 use crate::error::{LakeError, Result};
 use crate::reader::lookup::Lookup;
 use crate::reader::{Cursor, Offsets, Reader, Topic};
@@ -219,6 +219,7 @@ struct Session {
     collecting: Instant,
     /// The earliest time for the next attempt to apply erasures.
     erases_from: Instant,
+    erasure_backoff: Backoff,
     /// A finished audit. Its result applies when the cursor has reached the next target.
     audit: Option<Audit>,
 }
@@ -352,7 +353,7 @@ impl Worker {
             if knows_losses { session.tables.erase().await } else { session.tables.erase_without_reader().await };
         let obstacle = match erased {
             Err(error @ LakeError::Damaged(_)) => {
-                session.erases_from = retry_time(began);
+                session.erases_from = Instant::now() + session.erasure_backoff.pause_after(began.elapsed());
                 Some(error.to_string())
             }
             erased => erased.map(|()| None)?,
@@ -383,6 +384,7 @@ impl Worker {
             committed: None,
             collecting: now,
             erases_from: now,
+            erasure_backoff: Backoff::default(),
             audit: None,
         };
         self.status.send_modify(|status| *status = Status::default());

@@ -97,3 +97,13 @@ async fn an_erasure_stays_until_each_broker_answers_without_it() {
     responses.lock().metadata.brokers.remove(0);
     assert_eq!(count_after_fetch(&mut late, &shared).await, 1, "a broker that the late one does not list has it");
 }
+
+#[test]
+fn only_repeated_long_attempts_cause_a_long_pause() {
+    let pauses_after = |attempts: [u64; 4]| {
+        let mut backoff = Backoff::default();
+        attempts.map(|seconds| backoff.pause_after(Duration::from_secs(seconds)).as_secs())
+    };
+    assert_eq!(pauses_after([0, 2, 1200, 2]), [10, 20, 60, 20]);
+    assert_eq!(pauses_after([30; 4]), [60, 120, 240, 300]);
+}
