@@ -71,6 +71,10 @@ An [isolated or resumed broker](../cluster.md#an-isolated-broker) differs too. A
 `NOT_LEADER_OR_FOLLOWER` for Fetch, ShareFetch, ListOffsets and OffsetForLeaderEpoch, and `NOT_COORDINATOR` for OffsetFetch.
 It keeps no fetch session.
 """
+STORAGE_ERRORS = """
+After a [storage error](../repair.md), a consumer's Fetch or ShareFetch waits up to 100 ms, so that its retries cause no busy loop.
+Apache Kafka returns the error at once.
+"""
 
 
 def versions(pair):
@@ -124,7 +128,7 @@ def page(kafka, yeoul):
     rows = "".join(row(key, kafka, yeoul) for key in sorted(broker_apis()))
     kept = listed("Differences from Apache Kafka", ABOUT_DIFFERENCES, MEANT)
     missing = listed("Missing features", "These differences will disappear when Yeoul supports the features.", MISSING) if MISSING else ""
-    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + ISOLATED + missing + COMPACTION
+    return HEAD.format(kafka=KAFKA_VERSION, count=len(broker_apis())) + rows + kept + ISOLATED + STORAGE_ERRORS + missing + COMPACTION
 
 
 def is_fresh(kafka, yeoul):
