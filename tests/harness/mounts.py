@@ -75,3 +75,13 @@ def small_ext4(path, image):
     """A disk that a test can make fail."""
     make_ext4(image, 96)
     return Mounted(path, "-o", "loop", str(image))
+
+
+def repaired_ext4(path, image):
+    """A working disk with the content of a failed one.
+
+    It is a copy, because the mount namespace of another suite can keep the failed file system alive. A second mount of the same
+    image would then return that file system."""
+    copy = image.with_suffix(".repaired")
+    subprocess.run(["cp", "--sparse=always", image, copy], check=True)
+    return Mounted(path, "-o", "loop", str(copy))

@@ -22,7 +22,7 @@ from tests.harness.batch import batch, record
 from tests.harness.broker import STOP_SECONDS_MAX, Broker, TwoDirectories, ask, default_kind, frame, java
 from tests.harness.checks import check, wait_until
 from tests.harness.kafka_tools import shared_tools
-from tests.harness.mounts import Mounted, mount, small_ext4, small_tmpfs
+from tests.harness.mounts import mount, repaired_ext4, small_ext4, small_tmpfs
 from tests.harness.suite import Suite
 from tests.storage.directories import moves
 
@@ -387,7 +387,7 @@ def failing_disk(home):
             produced(broker, "later", 0, b"first")
             broker.process.send_signal(15)
             broker.ended("SIGTERM")
-    with Mounted(home / "other", "-o", "loop", str(image)), broker:
+    with repaired_ext4(home / "other", image), broker:
         for number in range(PARTITIONS):
             count = count_records(broker, "t", number)
             if count < (1 if number in failing else 2):
