@@ -265,10 +265,9 @@ impl Server {
             Arc::clone(&broker.node),
             Arc::clone(&broker.partitions.tier),
         ));
-        // A check would take the missing history of a witness for a hole.
+        crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
         if !broker.node.is_witness() {
             self.queue.watch_tier(&broker.node, &broker.partitions);
-            crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
             crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
             crate::coordinators::groups::backup::start(&broker);
             broker.node.spawn_until_stop(crate::schemas::backup::run(Arc::clone(&broker)));

@@ -117,10 +117,15 @@ impl Log {
         self.segment_after(segment).map_or_else(|| segment.next_offset(), |next| next.base_offset())
     }
 
+    /// Returns the offset from which a missing record is a hole.
+    pub(super) fn first_expected_offset(&self) -> i64 {
+        if self.config.load().is_of_witness { self.history_end() } else { self.log_start_offset() }
+    }
+
     /// Returns the offsets whose records are known to be damaged or missing, in ascending order. Can block on disk I/O.
     pub fn holes(&self) -> Vec<Range<i64>> {
         let holes = self.damaged_segments().flat_map(|segment| self.holes_of(&segment));
-        let start = self.log_start_offset();
+        let start = self.first_expected_offset();
         self.missing_start()
             .into_iter()
             .chain(holes)
@@ -133,7 +138,7 @@ impl Log {
         self.segments_from(0).into_iter().filter(is_scanned).filter(|segment| !self.holes_of(segment).is_empty())
     }
 
-    /// Omits deleted records, and the gaps that compaction can have caused.
+    /// Omits deleted records, the history of a witness, and the gaps that compaction can have caused.
     pub(crate) fn holes_of(&self, segment: &Segment) -> Vec<Hole> {
         let Some(found) = segment.findings() else { return Vec::new() };
         let is_gap = |hole: &Hole| {
@@ -141,14 +146,14 @@ impl Log {
                 && hole.missing_bytes == 0
                 && (found.has_gaps || is_wide(&hole.offsets) || self.may_be_compacted())
         };
-        let has_records = |hole: &&Hole| hole.offsets.end > hole.offsets.start.max(self.log_start_offset());
+        let has_records = |hole: &&Hole| hole.offsets.end > hole.offsets.start.max(self.first_expected_offset());
         found.holes.iter().filter(has_records).filter(|hole| !is_gap(hole)).cloned().collect()
     }
 
     /// Returns the hole before the first segment, if the log starts earlier. Its first batch can start below the log start offset.
     pub(super) fn missing_start(&self) -> Option<Hole> {
         let first = self.segments.read().first()?.base_offset();
-        let missing = self.log_start_offset()..first;
+        let missing = self.first_expected_offset()..first;
         let is_hole = !missing.is_empty() && !is_wide(&missing) && !self.is_truncating();
         is_hole.then_some(Hole { offsets: 0..first, ..Hole::default() })
     }

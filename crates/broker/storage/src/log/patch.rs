@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use protocol::compression::Compression;
 use protocol::records::{
-    BatchBuilder, BatchHeader, Batches, HEADER_BYTES, LOST_SEQUENCE, empty_batch, end_txn_marker,
+    BatchBuilder, BatchHeader, Batches, HEADER_BYTES, LOST_SEQUENCE, NO_SEQUENCE, empty_batch, end_txn_marker,
     set_base_offset_and_epoch, verify,
 };
 
@@ -136,7 +136,7 @@ impl Patch {
                 let limit = next_epoch.into_iter().chain(abort.map(|abort| abort.last_offset)).fold(end, i64::min);
                 let mut batch = BytesMut::from(match abort.filter(|_| limit == start) {
                     Some(abort) => abort_marker(abort, producers),
-                    None => without_records(limit - start),
+                    None => without_records(limit - start, LOST_SEQUENCE),
                 });
                 set_base_offset_and_epoch(&mut batch, start, epochs.epoch_at(start).unwrap_or(-1));
                 let header = header_of(&batch);
@@ -145,6 +145,17 @@ impl Patch {
             }
         }
         self.batches.sort_by_key(|(header, _)| header.base_offset);
+    }
+
+    /// Adds an empty batch if compaction has removed the last one. A log that is never compacted would take a gap at
+    /// the end of a segment for a new hole.
+    pub(super) fn fill_end(&mut self, epochs: &LeaderEpochs) {
+        let offset = self.hole.offsets.end - 1;
+        if self.wanted.is_empty() && self.batches.last().is_none_or(|(last, _)| last.last_offset() < offset) {
+            let mut batch = BytesMut::from(without_records(1, NO_SEQUENCE));
+            set_base_offset_and_epoch(&mut batch, offset, epochs.epoch_at(offset).unwrap_or(-1));
+            self.batches.push((header_of(&batch), batch.freeze()));
+        }
     }
 }
 
@@ -164,11 +175,11 @@ fn abort_marker(abort: &AbortedTransaction, producers: &[ProducerEntry]) -> Byte
 }
 
 /// Builds a batch that uses up to this many offsets.
-fn without_records(offsets: i64) -> Bytes {
+fn without_records(offsets: i64, base_sequence: i32) -> Bytes {
     let last_offset_delta = offsets.min(super::gaps::BOUNDARY_OFFSETS) as i32 - 1;
     empty_batch(&BatchHeader {
         last_offset_delta,
-        base_sequence: LOST_SEQUENCE,
+        base_sequence,
         ..header_of(&BatchBuilder::new(0, Compression::None).build())
     })
 }

@@ -28,6 +28,9 @@ pub struct Repair {
     segment: Option<Arc<Segment>>,
     patches: Vec<Patch>,
     is_compacted: bool,
+    /// A witness also takes compacted batches. It removes no tombstone, and neither does a broker while another one is
+    /// out of sync.
+    is_of_witness: bool,
     /// Whether the hole is before the first segment, and no replica has damaged bytes of its first records.
     may_be_deleted: bool,
     /// Whether an operator has given up offsets of these holes.
@@ -57,13 +60,16 @@ impl Log {
     /// Returns a repair for each segment with [holes](Log::holes). Can block on disk I/O.
     pub fn repairs(self: &Arc<Self>) -> Vec<Repair> {
         let truncation_count = self.truncation_count();
+        let is_of_witness = self.config.load().is_of_witness;
+        let has_gaps = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.has_gaps);
         let repair = |holes: Vec<Hole>, segment: Option<Arc<Segment>>| Repair {
             log: Arc::clone(self),
-            patches: holes.into_iter().map(|hole| Patch::new(hole, self.log_start_offset())).collect(),
-            is_compacted: self.may_be_compacted()
-                || segment.iter().filter_map(|it| it.findings()).any(|it| it.has_gaps),
+            patches: holes.into_iter().map(|hole| Patch::new(hole, self.first_expected_offset())).collect(),
+            is_compacted: !is_of_witness && (self.may_be_compacted() || segment.iter().any(has_gaps)),
+            is_of_witness,
             accepts_loss: false,
-            may_be_deleted: segment.is_none(),
+            // A broker would adopt a higher log start offset of the witness, and delete the history.
+            may_be_deleted: segment.is_none() && !is_of_witness,
             segment,
             truncation_count,
         };
@@ -110,7 +116,7 @@ impl Repair {
         match (offer, self.patches.iter_mut().find(|patch| !patch.wanted.is_empty())) {
             (Offer::Batches(records), Some(patch)) => {
                 let hole_end = patch.hole.offsets.end;
-                patch.take(records, self.is_compacted, |header| belongs(header, hole_end))
+                patch.take(records, self.is_compacted || self.is_of_witness, |header| belongs(header, hole_end))
             }
             (Offer::Batches(_), None) => i64::MIN,
             (Offer::LacksBelow(offset), _) => *offset,
@@ -236,6 +242,9 @@ impl Repair {
                 patch.batches = original.to_vec();
             }
             patch.fill_lost(&self.log.epochs.read(), aborted, &producers);
+            if self.is_of_witness {
+                patch.fill_end(&self.log.epochs.read());
+            }
             patch.correct_epochs(&self.log.epochs.read());
         }
     }

@@ -47,10 +47,18 @@ impl Scrubber {
         }
     }
 
+    /// A witness is not among the replicas. It discards its log when the brokers no longer need it.
+    fn keeps_log(&self, id: PartitionId, known: &metadata::Partition) -> bool {
+        if self.node.is_witness() {
+            return known.has_committed_records(self.node.id) || self.served.in_any_role(id.0, id.1).is_some();
+        }
+        known.replicas.contains(&self.node.id)
+    }
+
     async fn repair_replica(&self, id: PartitionId, mut finding: Finding) {
         let (published, clock) = (self.node.published(), &self.node.host.clock);
         let known = published.image.topics.by_id(id.0).and_then(|topic| topic.partition(id.1));
-        let known = known.filter(|known| known.replicas.contains(&self.node.id) && !finding.report.state.is_whole());
+        let known = known.filter(|known| self.keeps_log(id, known) && !finding.report.state.is_whole());
         let Some(known) = known else { return drop(self.scrub.findings.lock().remove(&id)) };
         let Some(partition) = self.served.in_any_role(id.0, id.1) else { return };
         let (before, begin_ms, log) = (finding.report.clone(), clock.uptime_ms(), Arc::clone(&partition.log));
@@ -173,6 +181,10 @@ impl Attempt<'_> {
 
     /// Returns the broker from which the replica can copy its whole log. Only a follower outside the ISR can do so, so a leader hands over.
     async fn prepare_new_copy(&self) -> Result<i32, Obstacle> {
+        // Its new copy would begin at the high watermark, and lack the records that the absent broker needs.
+        if self.scrubber.node.is_witness() {
+            return Err("The witness cannot repair this much damage. Start all brokers".to_owned());
+        }
         let (metadata::Partition { leader, isr, .. }, own) = (self.known, self.scrubber.node.id);
         let needs = |what: &str| Err(format!("The replica must copy its whole log again, and needs {what}"));
         let cluster = &self.scrubber.node.quorum.image().image.cluster;

@@ -1,14 +1,17 @@
 //! Two brokers and a witness.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use host::threads::uptime;
 use host::{Disk, OpenMode};
+use protocol::records::{BatchHeader, verify};
 use storage::files::names;
 
 use super::Cluster;
 use super::bad_machines::scenario;
+use super::damage::{batches, segments};
+use super::disks::read;
 use super::events::Event;
 use super::features::{Feature, Features};
 use super::layout::Layout;
@@ -51,6 +54,29 @@ impl Cluster<'_> {
     fn await_writes(&mut self) {
         let end = self.clients.history.end_offset(0) + 10;
         self.run_until("the partition takes writes", |cluster| cluster.clients.history.end_offset(0) > end);
+    }
+
+    /// Lets the witness replace a broker, and damages every second batch of its first segment. Returns that segment.
+    fn damage_witness(&mut self, absent: usize) -> PathBuf {
+        self.warm_up();
+        self.kill(absent, Duration::MAX);
+        self.await_writes();
+        self.await_writes();
+        // The restart empties the tail and the journal.
+        self.restart(WITNESS);
+        self.await_writes();
+        self.clients.has_disk_fault.set(true);
+        let node = &self.nodes[WITNESS];
+        let path = segments(node).filter(|path| path.starts_with("/data/t-0")).min().unwrap();
+        let mut end = 0;
+        for (number, batch) in batches(&read(node, &path).unwrap()).enumerate() {
+            end += batch.len() as u64;
+            if number % 2 == 0 {
+                node.disk.flip_bit(&path, 8 * end - 1).unwrap();
+            }
+        }
+        assert!(end > 0, "the witness has stored batches");
+        path
     }
 }
 
@@ -125,6 +151,46 @@ fn a_broker_follows_the_witness_after_an_erasure_in_a_compacted_topic() {
         cluster.nodes[absent].down_until = uptime();
         cluster.await_writes();
         cluster.nodes[last].down_until = uptime();
+    });
+}
+
+/// Found by seed 105691.
+#[test]
+fn a_witness_repairs_its_batches_without_copying_the_history() {
+    for features in [Features::default(), Features::compaction()] {
+        let mut layout = Layout::with_witness();
+        layout.features = features;
+        scenario(layout, |cluster| {
+            let [absent, last] = BROKERS;
+            let path = cluster.damage_witness(absent);
+            let segment = |cluster: &Cluster<'_>| read(&cluster.nodes[WITNESS], &path);
+            let first_offset = |bytes: Vec<u8>| BatchHeader::parse(&bytes).unwrap().base_offset;
+            let history_end = segment(cluster).map(first_offset);
+            cluster.nodes[WITNESS].scrubs = true;
+            cluster.run_until("the witness repairs the segment", |cluster| {
+                segment(cluster).is_some_and(|bytes| batches(&bytes).all(|batch| verify(batch).is_ok()))
+            });
+            assert!(segment(cluster).map(first_offset) >= history_end);
+            // Only the witness can give these records to the absent broker.
+            cluster.kill(last, Duration::MAX);
+            cluster.nodes[absent].down_until = uptime();
+            cluster.await_writes();
+            cluster.nodes[last].down_until = uptime();
+        });
+    }
+}
+
+#[test]
+fn a_leading_witness_finds_the_damage_that_a_fetch_meets_and_loses_no_record() {
+    scenario(Layout::with_witness(), |cluster| {
+        let [absent, last] = BROKERS;
+        cluster.damage_witness(absent);
+        cluster.kill(last, Duration::MAX);
+        cluster.nodes[absent].down_until = uptime();
+        let disk = cluster.nodes[WITNESS].disk.clone();
+        cluster.run_until("the witness marks the segment", |_| !disk.files(names::DAMAGED).is_empty());
+        cluster.nodes[last].down_until = uptime();
+        cluster.await_writes();
     });
 }
 
