@@ -43,6 +43,13 @@ impl Log {
         self.partition_dir.lacks_history.load(Ordering::Acquire)
     }
 
+    /// Whether the log may have lost the transactions that are open at its first segment. A history has none. Blocks on disk I/O.
+    pub(super) fn has_lost_first_snapshot(&self) -> bool {
+        let disk = &*self.partition_dir.disk;
+        let path = snapshot_path(&self.partition_dir, self.first_segment_offset());
+        producer_snapshot::load(disk, &path).is_err() || disk.exists(&self.dir().join(NAME))
+    }
+
     /// Returns a committed offset from which the log has all records.
     pub fn history_end(&self) -> i64 {
         self.epochs().first().map_or(0, |first| first.start_offset).max(self.log_start_offset())

@@ -33,6 +33,8 @@ pub struct Repair {
     is_of_witness: bool,
     /// Whether the hole is before the first segment, and no replica has damaged bytes of its first records.
     may_be_deleted: bool,
+    /// Whether the hole is before the first segment, and the log may have missed the aborts of its records.
+    must_stay_deleted: bool,
     /// Whether an operator has given up offsets of these holes.
     accepts_loss: bool,
     truncation_count: u64,
@@ -70,6 +72,10 @@ impl Log {
             accepts_loss: false,
             // A broker would adopt a higher log start offset of the witness, and delete the history.
             may_be_deleted: segment.is_none() && !is_of_witness,
+            must_stay_deleted: segment.is_none()
+                && !is_of_witness
+                && !self.may_be_compacted()
+                && self.has_lost_first_snapshot(),
             segment,
             truncation_count,
         };
@@ -166,6 +172,9 @@ impl Repair {
 
     /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.
     fn new_log_start(&self) -> Option<i64> {
+        if self.must_stay_deleted {
+            return self.patches.first().map(|patch| patch.hole.offsets.end);
+        }
         let patch = self.patches.first().filter(|_| self.may_be_deleted)?;
         let first = patch.batches.first().map_or(patch.wanted.start, |(header, _)| header.base_offset);
         let deleted = patch.lost.first().map(|lost| lost.end).filter(|end| *end <= first);

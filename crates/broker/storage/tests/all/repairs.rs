@@ -284,6 +284,19 @@ fn a_transaction_stays_open_if_a_crash_follows_deletions_above_the_stored_recove
 }
 
 #[sim::test]
+fn deleted_records_stay_deleted_if_a_damaged_snapshot_has_lost_their_transaction() {
+    let batches = with_abort_at(159);
+    let replica = Replica::with(&batches[..159]).restart(|it| {
+        it.remove(0..1);
+        it.disk.files(".snapshot").iter().for_each(|path| it.disk.flip_bit(path, 100).unwrap());
+    });
+    replica.log.append_fetched(batches[159].clone(), EPOCH).unwrap().wait().unwrap();
+    let (_, hole_end) = replica.holes()[0];
+    replica.repair(&[&Replica::with(&batches)]).unwrap();
+    assert_eq!(replica.log.log_start_offset(), hole_end);
+}
+
+#[sim::test]
 fn an_accepted_loss_keeps_the_damaged_bytes_and_the_abort_and_a_follower_can_copy_the_log() {
     let batches = with_abort_at(8);
     let [replica, other] = [(); 2].map(|()| Replica::with(&batches));
