@@ -5,11 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use host::OpenMode;
+
 use super::Log;
 use super::flush::{sync_segment, trim};
 use super::producer_files::{PendingSnapshot, snapshot_path};
 use crate::StorageError;
-use crate::files::names;
+use crate::files::{is_full, names};
 use crate::journal::Lsn;
 use crate::retention::{Expired, LogBounds, SegmentExtent, expired};
 use crate::segment::{FileState, Segment};
@@ -123,6 +125,7 @@ impl Log {
         {
             return Ok(None);
         }
+        // A start without a snapshot would keep `drop_expired_segments` from choosing a lower one that frees space.
         if !self.reserve_snapshot(plan.start) {
             return Ok(None);
         }
@@ -192,15 +195,23 @@ impl Log {
     pub(crate) fn drop_segments_below_start(&self) -> Result<usize, StorageError> {
         let removed_count = self.segments_below_start().len();
         let first_kept = self.segments.read().get(removed_count).map(|segment| segment.base_offset());
-        if self.producer_count() > 0 && first_kept.is_some_and(|base| !self.reserve_snapshot(base)) {
+        let has_producers = self.producer_count() > 0;
+        // DeleteRecords and followers raise the start without a snapshot.
+        if has_producers && first_kept.is_some_and(|base| !self.reserve_snapshot(base)) {
             return Ok(0);
         }
         let mut state = self.destage.lock();
-        let removed = self.segments_below_start();
+        let mut removed = self.segments_below_start();
+        // The start can have passed the reserved snapshot meanwhile.
+        removed.retain(|segment| first_kept.is_some_and(|base| segment.base_offset() < base));
         if removed.is_empty() || self.is_deleted() {
             return Ok(0);
         }
-        self.sync_first_snapshot(removed.len())?;
+        if has_producers {
+            // A crash can leave any of them as the first segment. An empty file lets that start notice the loss.
+            (1..removed.len()).try_for_each(|index| self.sync_snapshot(index, OpenMode::ReadWrite))?;
+        }
+        self.sync_snapshot(removed.len(), OpenMode::Existing)?;
         let mut files = Vec::new();
         removed.iter().try_for_each(|segment| self.mark_deleted(segment, &mut files))?;
         self.sync_partition_dir()?;
@@ -221,12 +232,12 @@ impl Log {
         segments[..count].to_vec()
     }
 
-    /// Flushes the producer snapshot at the start of the first remaining segment. It cannot be rebuilt after the older records are deleted.
-    fn sync_first_snapshot(&self, removed: usize) -> Result<(), StorageError> {
-        let Some(first) = self.segments.read().get(removed).cloned() else { return Ok(()) };
-        let path = snapshot_path(&self.partition_dir, first.base_offset());
-        let synced = match self.partition_dir.disk.open(&path, host::OpenMode::Existing) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+    /// Flushes the producer snapshot of the segment with this index. It cannot be rebuilt after the older records are deleted.
+    fn sync_snapshot(&self, index: usize, mode: OpenMode) -> Result<(), StorageError> {
+        let Some(segment) = self.segments.read().get(index).cloned() else { return Ok(()) };
+        let path = snapshot_path(&self.partition_dir, segment.base_offset());
+        let synced = match self.partition_dir.disk.open(&path, mode) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound || is_full(error.kind()) => return Ok(()),
             opened => opened.and_then(|file| file.sync_data()),
         };
         synced.map_err(|source| StorageError::io(&path, source))
@@ -234,6 +245,8 @@ impl Log {
 
     /// Renames the files of a segment and the producer snapshot at its start, with the suffix `.deleted`.
     fn mark_deleted(&self, segment: &Segment, files: &mut Vec<PathBuf>) -> Result<(), StorageError> {
+        // A crash must not leave the segment without its snapshot.
+        segment.rename_files(FileState::Deleted)?;
         let snapshot = snapshot_path(&self.partition_dir, segment.base_offset());
         let mut target = snapshot.clone().into_os_string();
         target.push(names::DELETED);
@@ -242,7 +255,6 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             renamed => renamed.map_err(|source| StorageError::io(&snapshot, source))?,
         }
-        segment.rename_files(FileState::Deleted)?;
         files.extend(names::SEGMENT_FILES.map(|suffix| segment.path(suffix)));
         files.push(target);
         Ok(())

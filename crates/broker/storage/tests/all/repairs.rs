@@ -297,6 +297,21 @@ fn deleted_records_stay_deleted_if_a_damaged_snapshot_has_lost_their_transaction
 }
 
 #[sim::test]
+fn a_power_failure_at_any_step_of_a_deletion_above_the_stored_recovery_point_keeps_the_producers() {
+    for step in 0.. {
+        let replica = Replica::with(&with_abort_at(159)[..159]);
+        let checkpoint = replica.log.dir().with_file_name("recovery-point-offset-checkpoint");
+        storage::files::store_whole(&replica.disk, &checkpoint, b"0\n1\nt 0 0\n").unwrap();
+        replica.disk.cut_power_after(step, 100);
+        let is_complete = replica.log.advance_log_start(159).is_ok() && !replica.disk.is_off();
+        assert_eq!(replica.crash(step).log.producer_count(), 1, "step {step}");
+        if is_complete {
+            break;
+        }
+    }
+}
+
+#[sim::test]
 fn an_accepted_loss_keeps_the_damaged_bytes_and_the_abort_and_a_follower_can_copy_the_log() {
     let batches = with_abort_at(8);
     let [replica, other] = [(); 2].map(|()| Replica::with(&batches));
