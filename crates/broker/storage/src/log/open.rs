@@ -141,32 +141,8 @@ fn load(
     now_ms: i64,
 ) -> Result<Loaded, StorageError> {
     let bases = files.segments();
-    let (disk, path) = (&*partition_dir.disk, partition_dir.path.join(leader_epochs::NAME));
-    let stored = leader_epochs::load(disk, &path);
-    let epochs_match_checksum = stored.as_ref().ok().and_then(|it| leader_epochs::match_checksum(disk, &path, it));
-    let mut epochs = match stored {
-        Err(error @ FileError::Malformed { .. }) => {
-            tracing::warn!(%error, "the broker restores a damaged leader epoch file from the log");
-            let restored = epochs_in(partition_dir, &bases)?;
-            // After a failure, the next flush or the next start does this again.
-            let _ = leader_epochs::store(disk, &path, &restored);
-            restored
-        }
-        Ok(_) if files.lacks_epochs() => epochs_in(partition_dir, &bases)?,
-        loaded => loaded?,
-    };
-    if !files.clean {
-        // The file can contain epochs of truncated records. The batches after the recovery point determine these epochs again.
-        epochs.truncate_from_end(files.recovery_point);
-    }
-    // Retention can pass the stored recovery point. Only the snapshot at the first segment has the producers of the deleted records.
-    let first_base = bases.first().map_or(0, |(base, _)| *base);
-    let at_most = if files.clean { i64::MAX } else { files.recovery_point.max(first_base) };
-    let snapshots = files.snapshots();
-    remove_snapshots_above(partition_dir, &snapshots, at_most);
-    let within = first_base..=at_most;
-    let snapshot =
-        newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, &bases), files.was_compacted);
+    let (epochs, epochs_match_checksum) = load_epochs(files, partition_dir, &bases)?;
+    let snapshot = load_snapshot(files, partition_dir, &bases);
     let is_segment = |offset: i64| bases.iter().any(|(base, _)| *base == offset);
     // A producer can still retry a batch below the log start offset.
     let first_offset = bases.first().map_or(files.log_start, |(base, _)| files.log_start.min(*base));
@@ -175,7 +151,7 @@ fn load(
         segments: Vec::with_capacity(bases.len()),
         unsynced: Vec::new(),
         snapshot: snapshot.as_ref().map(|(offset, _)| *offset).filter(|offset| !is_segment(*offset)),
-        producers: Producers::default(),
+        producers: snapshot.map(|(_, producers)| producers).unwrap_or_default(),
         producers_end: snapshot_offset,
         was_compacted: files.was_compacted,
         epochs,
@@ -183,21 +159,14 @@ fn load(
         recovery: LogRecovery::default(),
         finished: files.clean,
     };
-    if let Some((_, producers)) = snapshot {
-        loaded.producers = producers;
-    }
-    let recovery_point = files.recovery_point;
-    let verify_from = snapshot_offset.min(recovery_point);
-    let flushed_below = recovery_point.max(files.replay.flushed_end);
-    let complete_below = files.complete_below();
     let opener = Opener {
         partition_dir,
         config,
         now_ms,
-        complete_below,
-        recovery_point,
-        verify_from,
-        flushed_below,
+        complete_below: files.complete_below(),
+        recovery_point: files.recovery_point,
+        verify_from: snapshot_offset.min(files.recovery_point),
+        flushed_below: files.recovery_point.max(files.replay.flushed_end),
         replay: &files.replay,
     };
     for (index, (base, size)) in bases.iter().enumerate() {
@@ -211,6 +180,48 @@ fn load(
     }
     opener.remove_last_gap(&mut loaded)?;
     Ok(loaded)
+}
+
+/// Returns the leader epochs that recovery starts with, and whether their file matches its checksum, if it has one.
+fn load_epochs(
+    files: &LogFiles,
+    partition_dir: &Arc<PartitionDir>,
+    bases: &[(i64, u64)],
+) -> Result<(LeaderEpochs, Option<bool>), StorageError> {
+    let (disk, path) = (&*partition_dir.disk, partition_dir.path.join(leader_epochs::NAME));
+    let stored = leader_epochs::load(disk, &path);
+    let epochs_match_checksum = stored.as_ref().ok().and_then(|it| leader_epochs::match_checksum(disk, &path, it));
+    let mut epochs = match stored {
+        Err(error @ FileError::Malformed { .. }) => {
+            tracing::warn!(%error, "the broker restores a damaged leader epoch file from the log");
+            let restored = epochs_in(partition_dir, bases)?;
+            // After a failure, the next flush or the next start does this again.
+            let _ = leader_epochs::store(disk, &path, &restored);
+            restored
+        }
+        Ok(_) if files.lacks_epochs() => epochs_in(partition_dir, bases)?,
+        loaded => loaded?,
+    };
+    if !files.clean {
+        // The file can contain epochs of truncated records. The batches after the recovery point determine these epochs again.
+        epochs.truncate_from_end(files.recovery_point);
+    }
+    Ok((epochs, epochs_match_checksum))
+}
+
+/// Returns the producer snapshot that recovery starts with, and its offset. Removes those that a crash can have outdated.
+fn load_snapshot(
+    files: &LogFiles,
+    partition_dir: &Arc<PartitionDir>,
+    bases: &[(i64, u64)],
+) -> Option<(i64, Producers)> {
+    // Retention can pass the stored recovery point. Only the snapshot at the first segment has the producers of the deleted records.
+    let first_base = bases.first().map_or(0, |(base, _)| *base);
+    let at_most = if files.clean { i64::MAX } else { files.recovery_point.max(first_base) };
+    let snapshots = files.snapshots();
+    remove_snapshots_above(partition_dir, &snapshots, at_most);
+    let within = first_base..=at_most;
+    newest_snapshot(partition_dir, &snapshots, within, &as_sealed(partition_dir, bases), files.was_compacted)
 }
 
 /// Returns the segments for reads before their recovery.

@@ -1,5 +1,6 @@
 //! Reads records from a log.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::segment::{BatchChecker, Pages, Segment, SegmentError, SegmentRange};
 use crate::tail::Tail;
-use crate::{ReadError, StorageError};
+use crate::{ReadCheck, ReadError, StorageError};
 
 /// Bytes per read when batches are only inspected.
 pub(super) const RUN_BYTES: usize = 1024 * 1024;
@@ -24,6 +25,19 @@ pub(super) enum Load {
     Verified,
     /// Past the page cache, which can hide the damage of the disk.
     VerifiedOnDisk,
+}
+
+impl Load {
+    /// Reads bytes for a check. A failure makes their segment a suspect.
+    fn read(self, pages: &Pages, positions: Range<u64>, check: &ReadCheck) -> std::io::Result<Vec<u8>> {
+        let read = if self == Load::VerifiedOnDisk {
+            let mut bytes = vec![0; (positions.end - positions.start) as usize];
+            pages.file.read_exact_uncached_at(&mut bytes, positions.start).map(|()| bytes)
+        } else {
+            pages.read(positions)
+        };
+        read.inspect_err(|_| check.suspect())
+    }
 }
 
 impl Log {
@@ -135,7 +149,7 @@ impl Log {
     /// Returns the size of the batches before the first damaged one. Fails if there are none.
     fn intact_bytes(&self, data: SliceData) -> Result<usize, StorageError> {
         let SliceData::File { pages, mut check, position, len, .. } = data else { return Ok(data.len()) };
-        let read = pages.read(position..position + len as u64).inspect_err(|_| check.suspect());
+        let read = Load::Verified.read(&pages, position..position + len as u64, &check);
         let run = read.map_err(|source| StorageError::io(self.dir(), source))?;
         let mut end = position;
         let checked = Batches::new(&run).try_for_each(|batch| {
@@ -291,16 +305,10 @@ impl Log {
         match data {
             SliceData::Empty => Ok(None),
             SliceData::Memory(batches) => Ok(Some(batches.concat().into())),
-            SliceData::File { file, pages, position, len, base_offset, mut check, .. } => {
+            SliceData::File { pages, position, len, base_offset, mut check, .. } => {
                 let positions = position..position + len as u64;
-                let read = if load == Load::VerifiedOnDisk {
-                    let mut bytes = vec![0; len];
-                    file.read_exact_uncached_at(&mut bytes, position).map(|()| bytes)
-                } else {
-                    pages.read(positions.clone())
-                };
-                let bytes =
-                    read.inspect_err(|_| check.suspect()).map_err(|source| StorageError::io(self.dir(), source))?;
+                let read = load.read(&pages, positions.clone(), &check);
+                let bytes = read.map_err(|source| StorageError::io(self.dir(), source))?;
                 pages.consume(&positions);
                 if load != Load::Unverified
                     && let Err(fault) = check.feed(&bytes)
@@ -320,7 +328,8 @@ impl SliceData {
         let SliceData::File { pages, position, len, check, .. } = self else { return true };
         let (mut check, end) = (check.clone(), position + *len as u64);
         let mut pieces = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));
-        let is_intact = pieces.all(|piece| pages.read(piece).is_ok_and(|bytes| check.feed(&bytes).is_ok()));
+        let is_intact =
+            pieces.all(|piece| Load::Verified.read(pages, piece, &check).is_ok_and(|bytes| check.feed(&bytes).is_ok()));
         if !is_intact {
             pages.doubt(*position..end);
         }
