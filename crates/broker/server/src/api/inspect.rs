@@ -25,7 +25,7 @@ use crate::membership::pulses;
 use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
-use crate::partitions::scrub::offers;
+use crate::partitions::scrub::peer_reads;
 use crate::{Broker, schemas};
 
 /// The longest delay of a response because of a quota. A longer one would turn a completed change into a timeout.
@@ -82,8 +82,8 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         }
         Kind::Reading => Ok(sampling::answer_reading(broker).await),
         kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
-        Kind::Offer => offers::answer(&broker.node, &broker.partitions.served, request.payload).await,
-        Kind::Seed => offers::answer_seed(&broker.partitions.served, request.payload),
+        Kind::Offer => peer_reads::answer(&broker.node, &broker.partitions.served, request.payload).await,
+        Kind::Seed => peer_reads::answer_seed(&broker.partitions.served, request.payload),
         Kind::SchemaFeed => schemas::feed::answer(broker, request.payload).await,
         Kind::SchemaWrite => {
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;

@@ -25,7 +25,7 @@ pub(crate) enum Kind {
     Lookups = 3,
     /// A list of [`diagnostics::Position`], and a list of optional [`diagnostics::HotKey`].
     HotKeys = 4,
-    /// An offset of a partition, and the records there for the repair of a replica (`partitions::scrub::offers`).
+    /// An offset of a partition, and the records there for the repair of a replica (`partitions::scrub::peer_reads`).
     Offer = 5,
     /// An offset of `_schemas`, and the committed batches there (`schemas::feed`).
     SchemaFeed = 6,
@@ -33,7 +33,7 @@ pub(crate) enum Kind {
     SchemaWrite = 7,
     /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pulses`). Only for controllers.
     Pulse = 8,
-    /// An offset of a partition, and a producer snapshot for a replica that starts there (`partitions::scrub::offers`).
+    /// An offset of a partition, and a producer snapshot for a replica that starts there (`partitions::scrub::peer_reads`).
     Seed = 9,
 }
 

@@ -4,6 +4,7 @@
 //! as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
+pub mod index_checksum;
 pub mod leader_epochs;
 mod line_file;
 pub mod meta_properties;
@@ -16,7 +17,6 @@ pub mod quorum_state;
 pub mod snapshot;
 pub(crate) mod time_index;
 pub mod transaction_index;
-pub mod transaction_proof;
 
 mod whole;
 

@@ -6,7 +6,7 @@ use host::threads::{Mutex, MutexGuard};
 
 use super::Writer;
 use super::destage::DestageState;
-use super::position::Truncations;
+use super::pending_append::Truncations;
 
 /// Value of `replicated_end` if no other replica matters.
 const NO_REPLICAS: i64 = i64::MAX;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use host::threads::Mutex;
 
 use super::context::Context;
-use super::pace::{Pace, RingFill};
 use super::parallel::in_parallel;
+use super::write_throttle::{Pace, RingFill};
 use crate::StorageError;
 use crate::files::offset_checkpoint;
 use crate::journal::Lsn;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use host::Clock;
 use host::threads::{self, Mutex};
 
-use super::cold_pace::ColdPace;
+use super::cold_read_throttle::ColdPace;
 
 /// At most this many threads wait to read ahead.
 const READ_AHEADS_MAX: usize = 32;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use host::threads::uptime;
 
 use super::context::Context;
-use super::pace::Pace;
 use super::work::{CheckpointWaiter, Todo};
+use super::write_throttle::Pace;
 use crate::StorageError;
 use crate::journal;
 use crate::log::Log;

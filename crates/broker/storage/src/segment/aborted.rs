@@ -6,8 +6,8 @@
 use host::OpenMode;
 
 use super::{Segment, SegmentError};
+use crate::files::index_checksum::{self, Digest, LastBatch, TransactionProof};
 use crate::files::transaction_index::{self, AbortedTransaction, count_below};
-use crate::files::transaction_proof::{self, Digest, LastBatch, TransactionProof};
 use crate::files::{is_full, load_whole, names, remove_if_there, store_whole};
 
 /// Whether the entries of an index are all aborted transactions of its segment.
@@ -180,7 +180,7 @@ impl Segment {
     }
 
     fn stored_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
-        Ok(transaction_proof::decode(&self.load(names::TRANSACTION_PROOF)?, self.partition_dir.stamp).ok())
+        Ok(index_checksum::decode(&self.load(names::TRANSACTION_PROOF)?, self.partition_dir.stamp).ok())
     }
 
     /// Returns the offset of the last marker in the index file, with or without a proof.
@@ -234,7 +234,7 @@ impl Segment {
     pub(super) fn flush_aborted(&self) -> Result<(), SegmentError> {
         self.flush_entries()?;
         let Some(proof) = self.proof() else { return Ok(()) };
-        let bytes = transaction_proof::encode(proof, self.partition_dir.stamp);
+        let bytes = index_checksum::encode(proof, self.partition_dir.stamp);
         // The proof needs no flush, and no space on a full disk: without it, the broker rebuilds the index.
         match self.write_index(names::TRANSACTION_PROOF, 0, &bytes, false) {
             Err(source) if !is_full(source.kind()) => Err(self.io_error(names::TRANSACTION_PROOF, source)),

@@ -6,9 +6,9 @@ use protocol::records::{BatchHeader, EndTxn, read_end_txn};
 
 use super::scan::Verified;
 use super::{Segment, SegmentError, check_within};
+use crate::files::index_checksum::LastBatch;
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
-use crate::files::transaction_proof::LastBatch;
 use crate::producers::Producers;
 
 /// A marker has 78 bytes, and a few more after compaction has set its delete horizon.

@@ -8,8 +8,8 @@
 
 mod aborted;
 mod checker;
+mod corrupt_ranges;
 mod file_state;
-mod holes;
 mod index;
 mod markers;
 mod neighbors;
@@ -38,8 +38,8 @@ use thiserror::Error;
 
 pub(crate) use aborted::Trust;
 pub use checker::BatchChecker;
+pub(crate) use corrupt_ranges::{Findings, Hole, HoleScan};
 pub(crate) use file_state::FileState;
-pub(crate) use holes::{Findings, Hole, HoleScan};
 pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::{MISPLACED, check_count, check_within};
 pub use pages::Pages;
@@ -48,10 +48,10 @@ pub use recover::{OnDisk, SegmentRecovery};
 pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};
 
 use crate::TopicIdPartition;
+use crate::files::index_checksum::LastBatch;
 use crate::files::offset_index::OffsetEntry;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::time_index::TimeEntry;
-use crate::files::transaction_proof::LastBatch;
 use crate::files::{Stamp, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;

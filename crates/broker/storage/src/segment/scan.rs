@@ -6,7 +6,7 @@ use std::sync::Arc;
 use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_END, verify};
 
-use super::holes::HoleScan;
+use super::corrupt_ranges::HoleScan;
 use super::neighbors::Neighbors;
 use super::{Segment, SegmentError};
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};

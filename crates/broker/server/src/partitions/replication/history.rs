@@ -7,7 +7,7 @@ use storage::ProducerEntry;
 
 use super::{LocalReplica, Replicas};
 use crate::node::Node;
-use crate::partitions::scrub::offers;
+use crate::partitions::scrub::peer_reads;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -34,9 +34,9 @@ async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<Pr
     let peers = Vec::from_iter(partition.isr.iter().chain(partition.elr.iter()).copied().filter(|id| *id != node.id));
     let mut is_lost = true;
     for peer in peers {
-        match offers::seed(node, peer, replica.id, offset).await {
+        match peer_reads::seed(node, peer, replica.id, offset).await {
             Ok(seed) => return Some(seed),
-            Err(error) => is_lost &= error == offers::LACKS_HISTORY,
+            Err(error) => is_lost &= error == peer_reads::LACKS_HISTORY,
         }
     }
     is_lost.then(Vec::new)

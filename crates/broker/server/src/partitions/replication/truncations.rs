@@ -10,7 +10,7 @@ use storage::{AppendError, Log, StorageError};
 use super::LocalReplica;
 use crate::log_dirs::directories::OpenDirectory;
 use crate::node::Node;
-use crate::partitions::scrub::offers;
+use crate::partitions::scrub::peer_reads;
 
 /// The delay before a failed truncation is repeated.
 const RETRY: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
 /// Checks that the leader is whole, because the follower can have the last copy of a damaged record. Apache Kafka cannot tell.
 async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Result<(), ErrorCode> {
     let log = replica.log();
-    match offers::verify(node, leader, replica.id, log.log_start_offset()..log.acknowledged_end()).await {
+    match peer_reads::verify(node, leader, replica.id, log.log_start_offset()..log.acknowledged_end()).await {
         Err(ErrorCode::UnsupportedVersion) => Ok(()),
         verified => verified,
     }
@@ -112,7 +112,7 @@ pub(super) async fn copy_seed(
     leader_epoch: i32,
     offset: i64,
 ) -> Result<(), ErrorCode> {
-    let seed = match offers::seed(node, leader, replica.id, offset).await {
+    let seed = match peer_reads::seed(node, leader, replica.id, offset).await {
         _ if !replica.is_in_epoch(leader_epoch) => return Ok(()),
         Ok(seed) if seed.is_empty() => return Ok(()),
         seed => seed?,

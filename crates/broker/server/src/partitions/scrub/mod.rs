@@ -4,9 +4,9 @@
 //! |---|---|
 //! | `scans` | checks segments: once a month, after a sign of damage, and for `yeoul scrub` |
 //! | `repairs` | fills the holes that the checks have found |
-//! | `offers` | the request with which a replica reads another replica |
+//! | `peer_reads` | the request with which a replica reads another replica |
 
-pub(crate) mod offers;
+pub(crate) mod peer_reads;
 
 mod repairs;
 mod scans;

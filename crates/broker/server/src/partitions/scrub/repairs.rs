@@ -7,7 +7,7 @@ use quorum::spawn_blocking;
 use storage::{Applied, Repair};
 use tokio::time::sleep;
 
-use super::offers::{self, Wanted};
+use super::peer_reads::{self, Wanted};
 use super::{Finding, POLL, REPORT_MS, Scrubber};
 use crate::partitions::Partition;
 use crate::partitions::replication::PartitionId;
@@ -155,7 +155,7 @@ impl Attempt<'_> {
         others.sort_by_key(|id| !isr.contains(id));
         let (mut lost_below, mut silent) = (i64::MAX, None);
         for broker in others {
-            let offer = offers::ask(node, broker, self.id, Wanted::Offset(offset)).await.ok();
+            let offer = peer_reads::ask(node, broker, self.id, Wanted::Offset(offset)).await.ok();
             let lacks_below = offer.map(|offer| repair.offer(&offer, isr.contains(&broker) && isr.contains(&node.id)));
             match lacks_below.filter(|below| *below > offset) {
                 _ if repair.wanted() != Some(offset) => return Ok(()),
@@ -199,7 +199,7 @@ impl Attempt<'_> {
         }
         let log = &self.partition.log;
         for source in sources {
-            if offers::verify(&self.scrubber.node, source, self.id, log.log_start_offset()..log.high_watermark())
+            if peer_reads::verify(&self.scrubber.node, source, self.id, log.log_start_offset()..log.high_watermark())
                 .await
                 .is_ok()
             {

@@ -18,7 +18,7 @@ use super::rewrite::CleanPieces;
 use super::start::save_replaced;
 use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
-use crate::partitions::scrub::offers::{self, Wanted};
+use crate::partitions::scrub::peer_reads::{self, Wanted};
 
 /// The upload loop of a leader.
 pub(super) struct Copier<'a> {
@@ -243,7 +243,7 @@ impl Copier<'_> {
         let known = Arc::clone(node.published().image.topics.by_id(term.id.0)?.partition(term.id.1)?);
         let mut holders = Vec::new();
         for broker in known.replicas.iter().copied().filter(|id| *id != node.id) {
-            let first_offset = match offers::ask(node, broker, term.id, Wanted::Offset(from)).await {
+            let first_offset = match peer_reads::ask(node, broker, term.id, Wanted::Offset(from)).await {
                 Ok(Offer::LacksBelow(offset)) => Some(offset),
                 Ok(Offer::Batches(_)) => Some(from),
                 Ok(Offer::DamagedBelow(_)) | Err(_) => None,

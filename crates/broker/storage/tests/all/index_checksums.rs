@@ -9,9 +9,9 @@ use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, end_txn_marker};
+use storage::files::index_checksum::{self, TransactionProof};
 use storage::files::producer_snapshot;
 use storage::files::transaction_index::ENTRY_BYTES;
-use storage::files::transaction_proof::{self, TransactionProof};
 use storage::files::{Stamp, load_whole, names, store_whole};
 use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
 
@@ -421,9 +421,9 @@ fn compaction_stops_at_a_marker_that_contradicts_a_proof() {
         fill_and_close(disk);
         damage_all(disk, names::TRANSACTION_PROOF, |disk, path| {
             let stamp = Stamp::of(&id("t", 0));
-            let proof = transaction_proof::decode(&load(disk, path), stamp).unwrap();
+            let proof = index_checksum::decode(&load(disk, path), stamp).unwrap();
             let wrong = TransactionProof { entries: Default::default(), ..proof };
-            store_whole(disk, path, &transaction_proof::encode(wrong, stamp)).unwrap();
+            store_whole(disk, path, &index_checksum::encode(wrong, stamp)).unwrap();
         });
         let running = start(disk);
         assert!(running.cleaner.clean_filthiest().is_none());
