@@ -11,7 +11,7 @@ use protocol::records::{
 use crate::wire::{Encoded, Source};
 
 /// Maximum size of a decompressed batch in bytes.
-const INFLATED_MAX: usize = 128 << 10;
+const DECOMPRESSED_MAX: usize = 128 << 10;
 /// Maximum memory for an input in bytes: the buffers of LZ4, and a record that consists of headers with two bytes each, which need 64 bytes
 /// in memory.
 pub const MEMORY_MAX: usize = 32 << 20;
@@ -83,7 +83,7 @@ fn read(input: &[u8]) -> String {
 }
 
 fn walk(batch: &Bytes) -> String {
-    let iter = match records(batch, INFLATED_MAX) {
+    let iter = match records(batch, DECOMPRESSED_MAX) {
         Ok(iter) => iter,
         Err(error) => return error.to_string(),
     };
@@ -106,5 +106,5 @@ const RULES: ClientRules = ClientRules {
     timestamp_before_max_ms: 500,
     timestamp_after_max_ms: 500,
     open_compressed: true,
-    inflated_bytes_max: INFLATED_MAX,
+    decompressed_bytes_max: DECOMPRESSED_MAX,
 };

@@ -24,7 +24,7 @@ use crate::error::ClientError;
 pub use assignor::Assignor;
 use fetch::Fetcher;
 pub use fetched::Aborted;
-pub(crate) use fetched::INFLATED_BYTES_MAX;
+pub(crate) use fetched::DECOMPRESSED_BYTES_MAX;
 pub use group::committed::CommittedOffset;
 pub(crate) use group::{COMMIT_BY_NAME_MAX, assigned_partitions, commit_topics, committed};
 use group::{Change, Membership, PollGuard};

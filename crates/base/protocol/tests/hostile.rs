@@ -49,7 +49,7 @@ fn bombs_are_checked_as_a_stream() {
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,
         open_compressed: true,
-        inflated_bytes_max: 65 << 20,
+        decompressed_bytes_max: 65 << 20,
     };
     for compression in Compression::ALL.into_iter().filter(|compression| *compression != Compression::None) {
         let mut builder = BatchBuilder::new(0, compression);
@@ -57,7 +57,7 @@ fn bombs_are_checked_as_a_stream() {
         let bomb = builder.build();
         let peak = peak_bytes(|| validate_records(&bomb, &rules, 1).unwrap());
         assert!(peak < 1 << 20, "{}: {peak} bytes", compression.name());
-        let strict = ClientRules { inflated_bytes_max: 64 << 20, ..rules };
+        let strict = ClientRules { decompressed_bytes_max: 64 << 20, ..rules };
         assert_eq!(validate_records(&bomb, &strict, 1).unwrap_err().error, ErrorCode::MessageTooLarge);
     }
 }

@@ -17,7 +17,7 @@ use crate::{CommittedImage, QuorumError};
 /// Bytes to read from the log at a time. A single batch can be larger.
 const READ_BYTES: usize = 1024 * 1024;
 /// Maximum size of a decompressed batch. Neither Kafka nor Yeoul compresses them, and Kafka's have at most 8 MiB.
-pub(crate) const INFLATED_BYTES_MAX: usize = 256 * 1024 * 1024;
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// The reason why a batch or a record cannot be applied.
 #[derive(Debug, Error)]
@@ -150,7 +150,7 @@ impl Applied {
     /// Applies a batch. The machine knows the content of control batches already.
     fn apply_batch(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<(), Unusable> {
         if !header.is_control() {
-            for record in records(batch, INFLATED_BYTES_MAX)? {
+            for record in records(batch, DECOMPRESSED_BYTES_MAX)? {
                 let record = apply(&mut self.loader, &record?.value.ok_or(Unusable::NoValue)?)?;
                 self.has_dropped_feature |= matches!(record, MetadataRecord::FeatureLevel(level)
                     if RECORD_FEATURES.contains(&&*level.name) && level.feature_level == 0);

@@ -9,7 +9,7 @@ use protocol::records::{BatchHeader, Batches, records};
 use storage::StorageError;
 use storage::files::{names, snapshot};
 
-use crate::applied::{INFLATED_BYTES_MAX, Unusable, read_batches};
+use crate::applied::{DECOMPRESSED_BYTES_MAX, Unusable, read_batches};
 use crate::{Quorum, QuorumError};
 
 /// Bytes to read from the log at a time. A single batch can be larger.
@@ -35,7 +35,7 @@ impl Quorum {
     /// [`QuorumError::Storage`] or [`QuorumError::File`] if the snapshot is unreadable. [`QuorumError::Damaged`] if it is invalid or
     /// missing, also if the quorum has deleted it during this call. The quorum itself continues.
     pub fn oldest_state(&self) -> Result<(i64, Vec<MetadataRecord>), QuorumError> {
-        let (disk, dir, start) = (&*self.shared.host.disk, self.log().dir(), self.log().log_start_offset());
+        let (disk, dir, start) = (&*self.shared.host.disk, self.log().dir(), self.log().local_log_start_offset());
         if start == 0 {
             return Ok((0, Vec::new()));
         }
@@ -67,7 +67,7 @@ impl Quorum {
 fn past_batch(header: &BatchHeader, batch: &Bytes) -> Result<PastBatch, Unusable> {
     let mut decoded = Vec::new();
     if !header.is_control() {
-        for record in records(batch, INFLATED_BYTES_MAX)? {
+        for record in records(batch, DECOMPRESSED_BYTES_MAX)? {
             decoded.push(metadata_record::decode(&record?.value.ok_or(Unusable::NoValue)?)?);
         }
     }

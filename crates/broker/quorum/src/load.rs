@@ -56,7 +56,7 @@ pub(crate) fn load(
     if !is_only_voter(voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
         log_writer::restart(log, found.id.offset, found.id.epoch)?;
     }
-    let (start, end, snapshot) = (log.log_start_offset(), log.log_end_offset(), found.id.offset);
+    let (start, end, snapshot) = (log.local_log_start_offset(), log.log_end_offset(), found.id.offset);
     if !(start..=end).contains(&snapshot) {
         return Err(QuorumError::Gap { dir: dir.to_owned(), start, end, snapshot });
     }

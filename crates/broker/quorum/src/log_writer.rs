@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kraft::OffsetAndEpoch;
 use protocol::records::{BatchHeader, Batches};
-use storage::{AppendError, AppendInfo, Log, Origin, Position, StorageError};
+use storage::{AppendError, AppendInfo, Log, Origin, PendingAppend, StorageError};
 use tokio::time::sleep;
 
 use crate::QuorumError;
@@ -25,21 +25,21 @@ struct Write {
 
 impl Write {
     /// Appends the batches to the log. The log may accept only the first fetched batches. Returns the end of the accepted batches.
-    fn start(&self, log: &Arc<Log>, now_ms: i64) -> Result<(Position, OffsetAndEpoch), AppendError> {
+    fn start(&self, log: &Arc<Log>, now_ms: i64) -> Result<(PendingAppend, OffsetAndEpoch), AppendError> {
         if self.is_fetched {
             log.become_follower(self.epoch)?;
-            let position = log.append_fetched(self.bytes.clone(), self.epoch)?;
-            // After a failed write, the log may already be shorter again. Then the position reports the error.
+            let pending = log.append_fetched(self.bytes.clone(), self.epoch)?;
+            // After a failed write, the log may already be shorter again. Then the pending append reports the error.
             let offset = log.log_end_offset();
             let epoch = headers_below(&self.bytes, offset).last().map_or(0, |last| last.partition_leader_epoch);
-            return Ok((position, OffsetAndEpoch { epoch, offset }));
+            return Ok((pending, OffsetAndEpoch { epoch, offset }));
         }
         // The first batch of an epoch starts it. This changes nothing for later ones. The stored high watermark must stay below
         // uncommitted records.
         log.lead_followers(self.epoch)?;
         let appended =
             log.append(self.bytes.clone(), AppendInfo { leader_epoch: self.epoch, now_ms, origin: Origin::Raft })?;
-        Ok((appended.position, OffsetAndEpoch { epoch: self.epoch, offset: appended.last_offset + 1 }))
+        Ok((appended.pending, OffsetAndEpoch { epoch: self.epoch, offset: appended.last_offset + 1 }))
     }
 
     /// Returns the fetched batches from an offset on, if there are any.
@@ -103,10 +103,10 @@ impl LogWriter {
         let Shared { host, log, .. } = &*self.shared;
         assert_eq!(log.log_end_offset(), write.base_offset, "the log does not end where the quorum appends");
         match write.start(log, host.clock.now_ms()) {
-            Ok((position, end)) => {
+            Ok((pending, end)) => {
                 let events = self.events.clone();
                 let report = move |result: Result<(), _>| events.send(Event::Written(result.map(|()| end)));
-                position.when_acknowledged(Box::new(report));
+                pending.when_acknowledged(Box::new(report));
             }
             Err(AppendError::Storage(error)) => self.events.send(Event::Written(Err(error))),
             Err(error) => return Err(error.into()),
@@ -165,5 +165,5 @@ pub(crate) fn truncate(log: &Arc<Log>, offset: i64, epoch: i32) -> Result<(), Qu
 /// Removes all records. The log then starts and ends at the offset. Blocks on the disk.
 pub(crate) fn restart(log: &Arc<Log>, offset: i64, epoch: i32) -> Result<(), QuorumError> {
     log.become_follower(epoch).map_err(QuorumError::failed)?;
-    Ok(log.restart_at(offset, epoch)?)
+    Ok(log.truncate_fully_and_start_at(offset, epoch)?)
 }

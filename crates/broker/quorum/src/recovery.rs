@@ -156,7 +156,7 @@ impl Survivor {
     fn append(&self, batch: Bytes) -> Result<(), QuorumError> {
         self.log.lead_followers(self.new_epoch).map_err(storage::AppendError::from)?;
         let info = AppendInfo { leader_epoch: self.new_epoch, now_ms: self.host.clock.now_ms(), origin: Origin::Raft };
-        Ok(self.log.append(batch, info)?.position.wait()?)
+        Ok(self.log.append(batch, info)?.pending.wait()?)
     }
 }
 

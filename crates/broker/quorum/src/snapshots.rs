@@ -189,7 +189,7 @@ fn expire(shared: &Shared, new: &NewSnapshot) -> Option<OffsetAndEpoch> {
     };
     snapshots[..count].iter().for_each(|old| remove(shared, old));
     if new.is_of_only_voter && count == 0 {
-        superseded(&snapshots, shared.log.log_start_offset()).inspect(|old| remove(shared, old));
+        superseded(&snapshots, shared.log.local_log_start_offset()).inspect(|old| remove(shared, old));
     }
     let oldest = snapshots.get(count).filter(|_| count > 0 || new.replaces_history)?;
     let advanced = shared.log.advance_log_start(oldest.end_offset);

@@ -53,11 +53,11 @@ impl History {
         let bases = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::LOG));
         let first = bases.clone().filter(|base| *base <= offsets.start).max().unwrap_or(offsets.start);
         bases.filter(|base| *base < first).for_each(|base| Segment::sealed(dir.clone(), base, 0, base).remove_files());
-        if let Some(cut) =
+        if let Some(kept) =
             entries.iter().find(|it| first < offsets.start && it.name == names::of_offset(first, names::LOG))
         {
-            Segment::sealed(dir.clone(), first, cut.len, offsets.end)
-                .for_each_verified::<StorageError>(0..cut.len, |_, _| Ok(()))?;
+            Segment::sealed(dir.clone(), first, kept.len, offsets.end)
+                .for_each_verified::<StorageError>(0..kept.len, |_, _| Ok(()))?;
         }
         let (producers, epochs) = Default::default();
         let (id, log_dir) = (id.clone(), log_dir.to_owned());

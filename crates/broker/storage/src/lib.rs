@@ -18,10 +18,10 @@
 //! ```
 //!
 //! 1. [`Log::append`] checks the CRC, the header, the size and the [producer's](producers) sequence number. It writes the offset and the
-//!    leader epoch into the batch, adds it to the tail, and chooses its route (`log::route`). It returns a [`Position`] to wait for.
+//!    leader epoch into the batch, adds it to the tail, and chooses its route (`log::route`). It returns a [`PendingAppend`] to wait for.
 //! 2. Small appends: the journal thread writes the queued batches of all partitions with one direct write. Large appends: a segment writer
 //!    writes the batches to their segment and flushes it. With `yeoul.acks.flush=false`, it writes them only to the page cache.
-//! 3. The same thread raises the log's [acknowledged end](Log::acknowledged_end), and completes the positions below it. The
+//! 3. The same thread raises the log's [acknowledged end](Log::acknowledged_end), and completes the pending appends below it. The
 //!    [high watermark](Log::high_watermark) follows, as far as the in-sync replicas have the records. [Watchers](Log::watch) learn of both.
 //! 4. The destage thread copies batches from the tail to their segment if only the journal has them. Only a start reads the journal.
 //! 5. A [checkpoint](LogDir::checkpoint) flushes the segments, stores the [recovery points](Log::recovery_point), and frees the journal.
@@ -51,7 +51,7 @@
 //! [Erased records](LogDir::set_erased) are hidden from reads at once. [`LogDir::erase_in_logs`] then replaces their segments in the same way.
 //!
 //! # Damage
-//! A [`Scan`] finds the [holes](Log::holes) of a segment, and reads then refuse them. A [`Repair`] collects the [offers](Log::offer) of other
+//! A [`Scan`] finds the [corrupt ranges](Log::corrupt_ranges) of a segment, and reads then refuse them. A [`Repair`] collects the [responses](Log::read_for_repair) of other
 //! replicas, and replaces the segment as the cleaner does.
 //!
 //! # Threads
@@ -63,7 +63,7 @@
 //! | `yeoul-memory` | 2 | the segment writers for `yeoul.acks.flush=false`, which must not wait for the flushes of other logs |
 //! | `yeoul-destage` | 1 | copies batches to the segments, runs the checkpoints, grows the journal, and resets logs that lost appends |
 //! | `yeoul-remove` | 1 | removes deleted files when their delay has passed |
-//! | `yeoul-rebuild` | 1 | rebuilds transaction indexes that have no proof |
+//! | `yeoul-rebuild` | 1 | rebuilds transaction indexes that have no valid checksum |
 //! | `yeoul-parallel` | up to 7 for each step | flush or truncate many logs at once |
 //! | `yeoul-cleaner-N` | shared by all directories | compacts one log at a time |
 //!
@@ -110,12 +110,12 @@ pub use history::History;
 pub use ids::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AcceptedLoss, AppendInfo, Appended, Applied, ErasureError, Export, ExportError, Exported, INFLATED_BYTES_MAX,
-    LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, Offer, OffsetSpec, Position, ReadLimit,
-    ReadRequest, Repair, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
+    AcceptedLoss, AppendInfo, Appended, Applied, DECOMPRESSED_BYTES_MAX, ErasureError, Export, ExportError, Exported,
+    LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, OffsetSpec, PendingAppend, ReadLimit,
+    ReadRequest, Repair, RepairResponse, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ErasedTopic, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport, Restart, lock,
+    ErasedTopic, FullTruncation, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport, lock,
     overhead_bytes, recover,
 };
 pub use lost_records::{LostOffsets, LostRecords};

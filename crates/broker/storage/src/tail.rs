@@ -172,7 +172,7 @@ impl Tail {
     }
 
     /// Removes all batches, and continues at another offset. Returns the freed memory.
-    pub(crate) fn restart_at(&mut self, offset: i64) -> usize {
+    pub(crate) fn truncate_fully_and_start_at(&mut self, offset: i64) -> usize {
         self.end_offset = offset;
         self.clear()
     }

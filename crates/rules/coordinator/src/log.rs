@@ -9,7 +9,7 @@ use protocol::{DecodeError, EncodeError};
 use crate::{Record, Settings};
 
 /// Maximum size of a decompressed batch.
-const INFLATED_BYTES_MAX: usize = 128 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 
 /// Builds the batches to append for an [`Effect::Append`](coordinator_runtime::Effect::Append). There is one batch unless the uncompressed records
 /// exceed `batch_bytes_max`, as deletions of a large group can. `now_ms` is the time in milliseconds since 1970.
@@ -90,7 +90,7 @@ impl Loader {
         batch: &Bytes,
     ) -> Result<(), BatchError> {
         let header = BatchHeader::parse(batch)?;
-        for record in records(batch, INFLATED_BYTES_MAX)? {
+        for record in records(batch, DECOMPRESSED_BYTES_MAX)? {
             let record = record?;
             let Some(key) = record.key else { continue };
             match S::Record::from_log(&header, &key, record.value.as_ref()) {

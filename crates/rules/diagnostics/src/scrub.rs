@@ -61,7 +61,8 @@ pub struct DamagedReplica {
     /// The number of the partition.
     pub partition: i32,
     /// The offsets of the records, without the end of each range. After the repair, those that the replica lacked last.
-    pub holes: Vec<Range<i64>>,
+    #[serde(rename = "holes")]
+    pub corrupt_ranges: Vec<Range<i64>>,
     /// Those of the offsets that no replica has.
     pub lost: Vec<Range<i64>>,
     /// How far the repair is.
@@ -70,11 +71,11 @@ pub struct DamagedReplica {
     pub obstacle: Option<String>,
 }
 
-/// The progress of a repair. Of several holes of a replica, the last state in this list counts.
+/// The progress of a repair. Of several corrupt ranges of a replica, the last state in this list counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RepairState {
-    /// The replica has no hole any more.
+    /// The replica has no corrupt range any more.
     Repaired,
     /// The same, after an operator has given up the lost offsets.
     Accepted,

@@ -86,7 +86,7 @@ pub enum MoveReason {
     /// This follower is in the ELR, and gets no answers from the leader. It wants to lead. The shell sends the request only if the leader
     /// accepts no connection, and enough other replicas do: see [`Replica::peers_needed`](crate::Replica::peers_needed).
     Unreachable = 3,
-    /// This leader is much slower than its followers, or its log has a hole. Another in-sync replica should lead.
+    /// This leader is much slower than its followers, or its log has a corrupt range. Another in-sync replica should lead.
     Unfit = 4,
 }
 

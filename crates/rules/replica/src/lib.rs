@@ -16,7 +16,7 @@
 //! | [`Replica::commit_awaited`] | a request waits until the followers have its records |
 //! | [`Replica::disk_measured`] | before each tick, if the log directory has finished a write since the last one |
 //! | [`Replica::moves_unsupported`] | the controller does not understand [`Effect::MoveLeader`] |
-//! | [`Replica::hand_over`], [`Replica::start_anew`] | the log has a hole |
+//! | [`Replica::hand_over`], [`Replica::start_anew`] | the log has a corrupt range |
 //! | [`Replica::directory_failed`] | the log directory is offline |
 //! | [`Replica::configure`] | a setting changed |
 //! | [`Replica::tick`] | at least twice in each `replica.lag.time.max.ms` |

@@ -60,7 +60,7 @@ impl NewCopy {
 }
 
 impl Replica {
-    /// Asks for a new copy, because the log has a hole and broker `leader` has none. Unless that broker leads, this ends the wish.
+    /// Asks for a new copy, because the log has a corrupt range and broker `leader` has none. Unless that broker leads, this ends the wish.
     ///
     /// An earlier fetch could return the emptied replica to the ISR. So the follower [withdraws](Replica::wants_to_withdraw), and waits for
     /// a leader epoch that begins while it is not eligible.

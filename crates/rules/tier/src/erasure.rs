@@ -36,17 +36,18 @@ pub fn affected_pieces(mut keys: Vec<String>, erased: &ErasedRecords) -> Vec<Str
 /// Returns whole batches without their erased records, or `None` if they have none.
 ///
 /// # Errors
-/// [`FormatError::Batch`], also if an affected batch inflates to more than `inflated_bytes_max`.
+/// [`FormatError::Batch`], also if an affected batch decompresses to more than `decompressed_bytes_max`.
 pub fn without(
     erased: &ErasedRecords,
     batches: &[u8],
-    inflated_bytes_max: usize,
+    decompressed_bytes_max: usize,
 ) -> Result<Option<Bytes>, FormatError> {
     let (mut kept, mut offset, mut has_changed) = (Vec::with_capacity(batches.len()), 0, false);
     for batch in Batches::new(batches) {
         let (header, batch) = batch.map_err(|error| FormatError::Batch(offset, error))?;
-        let rest =
-            erased.erase(batch, inflated_bytes_max).map_err(|error| FormatError::Batch(header.base_offset, error))?;
+        let rest = erased
+            .erase(batch, decompressed_bytes_max)
+            .map_err(|error| FormatError::Batch(header.base_offset, error))?;
         kept.extend_from_slice(rest.as_deref().unwrap_or(batch));
         (offset, has_changed) = (header.next_offset(), has_changed || rest.is_some());
     }

@@ -12,7 +12,7 @@ use super::{ConsumerRecord, TopicPartition};
 use crate::error::ClientError;
 
 /// Maximum size of a decompressed batch.
-pub(crate) const INFLATED_BYTES_MAX: usize = 256 << 20;
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// The unread part of the fetched records of one partition.
 #[derive(Debug)]
@@ -141,7 +141,7 @@ impl Fetched {
         if self.aborted.hides(&header, batch)? {
             self.next = header.next_offset();
         } else {
-            self.open = Some(records(&rest.slice_ref(batch), INFLATED_BYTES_MAX)?);
+            self.open = Some(records(&rest.slice_ref(batch), DECOMPRESSED_BYTES_MAX)?);
         }
         self.rest = rest.slice_ref(batches.rest());
         Ok(true)

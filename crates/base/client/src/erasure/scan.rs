@@ -11,7 +11,7 @@ use protocol::records::{BatchError, BatchHeader, Batches, NO_TIMESTAMP, Record, 
 use protocol::{ErrorCode, Records};
 
 use super::{Kind, Refusal, Selection};
-use crate::consumer::INFLATED_BYTES_MAX;
+use crate::consumer::DECOMPRESSED_BYTES_MAX;
 use crate::error::check;
 use crate::{Aborted, ClientError};
 
@@ -149,7 +149,7 @@ impl Scan {
                 false if header.is_transactional() && from >= self.stable_end => Kind::Open,
                 false => Kind::Committed,
             };
-            for record in records(&bytes.slice_ref(batch), INFLATED_BYTES_MAX).map_err(corrupt)? {
+            for record in records(&bytes.slice_ref(batch), DECOMPRESSED_BYTES_MAX).map_err(corrupt)? {
                 let record = record.map_err(corrupt)?;
                 if (next..self.offsets.end).contains(&record.offset) && self.wants(&header, &record, selection)? {
                     selection.add(partition, header.partition_leader_epoch, &record, kind)?;

@@ -128,9 +128,9 @@ impl ErasedRecords {
     /// format 0 or 1 becomes a batch of format 2.
     ///
     /// # Errors
-    /// The header is damaged. Or the batch can have an erased record, and is damaged or inflates to more than `inflated_bytes_max`.
-    pub fn erase(&self, batch: &[u8], inflated_bytes_max: usize) -> Result<Option<Bytes>, BatchError> {
-        self.erase_with_epoch(batch, inflated_bytes_max, |header| Some(header.partition_leader_epoch))
+    /// The header is damaged. Or the batch can have an erased record, and is damaged or decompresses to more than `decompressed_bytes_max`.
+    pub fn erase(&self, batch: &[u8], decompressed_bytes_max: usize) -> Result<Option<Bytes>, BatchError> {
+        self.erase_with_epoch(batch, decompressed_bytes_max, |header| Some(header.partition_leader_epoch))
     }
 
     /// Like [`erase`](Self::erase), and also removes the records that match in the batch's `true_epoch`, where `None` is any epoch.
@@ -141,7 +141,7 @@ impl ErasedRecords {
     pub fn erase_with_epoch(
         &self,
         batch: &[u8],
-        inflated_bytes_max: usize,
+        decompressed_bytes_max: usize,
         true_epoch: impl FnOnce(&BatchHeader) -> Option<i32>,
     ) -> Result<Option<Bytes>, BatchError> {
         let header = BatchHeader::parse(batch)?;
@@ -150,7 +150,7 @@ impl ErasedRecords {
         if !self.overlaps(start..header.next_offset()) || verify(batch)?.is_control() || header.records_count == 0 {
             return Ok(None);
         }
-        let (header, payload) = open_batch(&header, batch, inflated_bytes_max)?;
+        let (header, payload) = open_batch(&header, batch, decompressed_bytes_max)?;
         let (stored_epoch, true_epoch) = (Some(header.partition_leader_epoch), true_epoch(&header));
         let mut kept = KeptRecords::default();
         for placed in records_with_ranges(header.records_count, &payload) {

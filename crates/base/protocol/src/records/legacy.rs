@@ -131,7 +131,7 @@ impl<'a> Message<'a> {
     }
 
     /// Decompresses the inner messages of a wrapper.
-    fn inflate(&self, compression: Compression, bytes_max: usize) -> Result<Vec<u8>, BatchError> {
+    fn decompress(&self, compression: Compression, bytes_max: usize) -> Result<Vec<u8>, BatchError> {
         let value = self.value.ok_or(BatchError::InvalidRecord("a compressed message has no value"))?;
         let value = match (compression, self.header.magic) {
             (Compression::Lz4, 0) => with_lz4_header_checksum(value),
@@ -158,8 +158,8 @@ fn with_lz4_header_checksum(frame: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Converts a message of format 0 or 1 to an uncompressed batch of format 2 with the same offsets. Decompresses at most
-/// `inflated_bytes_max` bytes.
-pub(super) fn convert(message: &[u8], inflated_bytes_max: usize) -> Result<Bytes, BatchError> {
+/// `decompressed_bytes_max` bytes.
+pub(super) fn convert(message: &[u8], decompressed_bytes_max: usize) -> Result<Bytes, BatchError> {
     let (wrapper, _) = Message::read(message)?;
     let compression = wrapper.compression()?;
     if compression == Compression::None {
@@ -167,34 +167,34 @@ pub(super) fn convert(message: &[u8], inflated_bytes_max: usize) -> Result<Bytes
         builder.push(&wrapper, 0)?;
         return Ok(builder.finish());
     }
-    let inflated = wrapper.inflate(compression, inflated_bytes_max)?;
-    let (first, last) = ends(&inflated)?;
+    let decompressed = wrapper.decompress(compression, decompressed_bytes_max)?;
+    let (first, last) = ends(&decompressed)?;
     let added = match (wrapper.header.magic, wrapper.header.base_offset) {
         // Some producers set the offset of the wrapper to 0.
         (0, _) | (_, 0) => 0,
         (_, offset) => offset.checked_sub(last).filter(|added| *added >= 0).ok_or(OFFSETS)?,
     };
     let mut builder = Converted::new(&wrapper.header, first.checked_add(added).ok_or(OFFSETS)?)?;
-    for message in Messages(&inflated) {
+    for message in Messages(&decompressed) {
         builder.push(&message?, added)?;
     }
     Ok(builder.finish())
 }
 
-/// Returns the checksum of each record in a message of format 0 or 1, and whether it is correct. Decompresses at most `inflated_bytes_max`
+/// Returns the checksum of each record in a message of format 0 or 1, and whether it is correct. Decompresses at most `decompressed_bytes_max`
 /// bytes.
 ///
 /// # Errors
 /// [`BatchError::TooLarge`] beyond this limit. Otherwise if the bytes are no complete message of these formats, or cannot be decompressed.
 /// A wrong checksum is no error.
-pub fn legacy_checksums(message: &[u8], inflated_bytes_max: usize) -> Result<Vec<(u32, bool)>, BatchError> {
+pub fn legacy_checksums(message: &[u8], decompressed_bytes_max: usize) -> Result<Vec<(u32, bool)>, BatchError> {
     let checked = |message: &Message<'_>| (message.header.crc, checksum(message.bytes) == message.header.crc);
     let (wrapper, _) = Message::read(message)?;
     match wrapper.compression()? {
         Compression::None => Ok(vec![checked(&wrapper)]),
         compression => {
-            let inflated = wrapper.inflate(compression, inflated_bytes_max)?;
-            Messages(&inflated).map(|message| Ok(checked(&message?))).collect()
+            let decompressed = wrapper.decompress(compression, decompressed_bytes_max)?;
+            Messages(&decompressed).map(|message| Ok(checked(&message?))).collect()
         }
     }
 }
@@ -220,9 +220,9 @@ impl<'a> Iterator for Messages<'a> {
 }
 
 /// Returns the offsets of the first and the last inner message, as written in the wrapper.
-fn ends(inflated: &[u8]) -> Result<(i64, i64), BatchError> {
+fn ends(decompressed: &[u8]) -> Result<(i64, i64), BatchError> {
     let mut ends = None;
-    for message in Messages(inflated) {
+    for message in Messages(decompressed) {
         let message = message?;
         if message.compression()? != Compression::None {
             return Err(BatchError::InvalidRecord("a compressed message contains another compressed message"));

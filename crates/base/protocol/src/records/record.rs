@@ -177,7 +177,7 @@ impl BatchHeader {
     }
 }
 
-/// Returns the records of a batch. Decompresses it if necessary, to at most `inflated_bytes_max` bytes.
+/// Returns the records of a batch. Decompresses it if necessary, to at most `decompressed_bytes_max` bytes.
 ///
 /// The batch should be [verified](super::verify). Otherwise the result may be an error or wrong records, but never a panic.
 ///
@@ -186,24 +186,24 @@ impl BatchHeader {
 /// - Those of [`open_batch`].
 ///
 /// The iterator reports a damaged record of format 2, after the records before it.
-pub fn records(batch: &Bytes, inflated_bytes_max: usize) -> Result<RecordIter, BatchError> {
+pub fn records(batch: &Bytes, decompressed_bytes_max: usize) -> Result<RecordIter, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let size = header.size_in_bytes();
     if batch.len() < size {
         return Err(BatchError::Short { needed: size, remaining: batch.len() });
     }
     if header.is_legacy() {
-        return records(&legacy::convert(&batch[..size], inflated_bytes_max)?, inflated_bytes_max);
+        return records(&legacy::convert(&batch[..size], decompressed_bytes_max)?, decompressed_bytes_max);
     }
     let payload = batch.slice(HEADER_BYTES..size);
     let payload = match header.compression()? {
         Compression::None => payload,
-        compression => decompress(compression, &payload, inflated_bytes_max)?.into(),
+        compression => decompress(compression, &payload, decompressed_bytes_max)?.into(),
     };
     Ok(RecordIter { header, left: header.records_count, payload, at: 0 })
 }
 
-/// Returns the header and the decompressed records of a batch, at most `inflated_bytes_max` bytes. Converts messages of formats 0 and 1 to
+/// Returns the header and the decompressed records of a batch, at most `decompressed_bytes_max` bytes. Converts messages of formats 0 and 1 to
 /// format 2.
 ///
 /// # Errors
@@ -213,11 +213,11 @@ pub fn records(batch: &Bytes, inflated_bytes_max: usize) -> Result<RecordIter, B
 pub fn open_batch<'a>(
     header: &BatchHeader,
     batch: &'a [u8],
-    inflated_bytes_max: usize,
+    decompressed_bytes_max: usize,
 ) -> Result<(BatchHeader, Cow<'a, [u8]>), BatchError> {
     let compression = header.compression()?;
     if header.is_legacy() {
-        let converted = legacy::convert(batch, inflated_bytes_max)?;
+        let converted = legacy::convert(batch, decompressed_bytes_max)?;
         let mut opened = BatchHeader::parse(&converted)?;
         opened.attributes |= i16::from(compression.id());
         return Ok((opened, converted[HEADER_BYTES..].to_vec().into()));
@@ -227,7 +227,7 @@ pub fn open_batch<'a>(
         *header,
         match compression {
             Compression::None => payload.into(),
-            compression => decompress(compression, payload, inflated_bytes_max)?.into(),
+            compression => decompress(compression, payload, decompressed_bytes_max)?.into(),
         },
     ))
 }

@@ -28,7 +28,7 @@ pub struct ClientRules {
     /// Whether to check the records of compressed batches even if the topic is not compacted. Otherwise only their header is checked.
     pub open_compressed: bool,
     /// Maximum size of a decompressed batch in bytes, and of the decoded headers of a record.
-    pub inflated_bytes_max: usize,
+    pub decompressed_bytes_max: usize,
 }
 
 /// The result of a successful validation.
@@ -187,7 +187,7 @@ impl From<BatchError> for InvalidRecords {
 /// The error has the code for the Produce response, as in Apache Kafka. One invalid record rejects the whole batch.
 /// - CORRUPT_MESSAGE for a wrong checksum or length, or an unknown format.
 /// - INVALID_TIMESTAMP if a timestamp is out of range, or claims to be an append time.
-/// - MESSAGE_TOO_LARGE beyond [`ClientRules::inflated_bytes_max`].
+/// - MESSAGE_TOO_LARGE beyond [`ClientRules::decompressed_bytes_max`].
 /// - UNKNOWN_SERVER_ERROR if this crate or Kafka's Java clients cannot decompress the batch.
 /// - INVALID_RECORD for all else, such as a missing key, a control batch, a second batch, or format 0 or 1.
 pub fn validate_records(batch: &[u8], rules: &ClientRules, now_ms: i64) -> Result<ValidBatch, InvalidRecords> {
@@ -225,7 +225,7 @@ pub fn validate_with_schemas(
             }))?;
         }
         compression if rules.compacted || rules.open_compressed || schemas.is_some() => {
-            let decoder = decoder(compression, &batch[HEADER_BYTES..], rules.inflated_bytes_max);
+            let decoder = decoder(compression, &batch[HEADER_BYTES..], rules.decompressed_bytes_max);
             checks.check_all(RecordStream::new(header.records_count, decoder.map_err(BatchError::from)?, schemas))?;
         }
         _ => checks.check_header_only(),
@@ -271,7 +271,7 @@ impl<'a> RecordChecks<'a> {
         for (index, record) in (0..).zip(records) {
             let record = record?;
             // An empty header has 2 bytes, but every reader of the record needs a whole `Header` for it.
-            let max_bytes = self.rules.inflated_bytes_max;
+            let max_bytes = self.rules.decompressed_bytes_max;
             if record.headers_count as usize > max_bytes / size_of::<super::Header>() {
                 return Err(BatchError::TooLarge { max_bytes });
             }

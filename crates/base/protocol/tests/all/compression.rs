@@ -168,7 +168,7 @@ fn linked_lz4_blocks_are_rejected_from_clients_and_read_from_logs() {
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,
         open_compressed: true,
-        inflated_bytes_max: 1 << 20,
+        decompressed_bytes_max: 1 << 20,
     };
     let value = numbers();
     assert!(value.len() > 2 * 64 * 1024, "several blocks");

@@ -87,7 +87,7 @@ fn old_messages_from_clients_are_rejected() {
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: i64::MAX,
         open_compressed: true,
-        inflated_bytes_max: CAP,
+        decompressed_bytes_max: CAP,
     };
     for (_, batch) in batches().iter().filter(|(header, _)| header.is_legacy()) {
         let refused = validate_records(batch, &rules, 0).expect_err("an old message");

@@ -23,7 +23,7 @@ fn rules() -> ClientRules {
         timestamp_before_max_ms: i64::MAX,
         timestamp_after_max_ms: 3_600_000,
         open_compressed: true,
-        inflated_bytes_max: CAP,
+        decompressed_bytes_max: CAP,
     }
 }
 
@@ -235,7 +235,7 @@ fn decompression_stops_at_the_limit() {
     for compression in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let batch = BatchBuilder::new(0, compression).append(T0, None, Some(&zeros), &[]).build();
         assert_eq!(records(&batch, 1 << 16).unwrap_err(), BatchError::TooLarge { max_bytes: 1 << 16 });
-        let small = ClientRules { inflated_bytes_max: 1 << 16, ..rules() };
+        let small = ClientRules { decompressed_bytes_max: 1 << 16, ..rules() };
         assert_eq!(validate_records(&batch, &small, T0).unwrap_err().error, ErrorCode::MessageTooLarge);
         let unopened = ClientRules { open_compressed: false, ..small };
         assert!(validate_records(&batch, &unopened, T0).is_ok());
@@ -244,7 +244,7 @@ fn decompression_stops_at_the_limit() {
 
 #[test]
 fn a_record_is_too_large_if_its_decoded_headers_exceed_the_limit() {
-    let small = ClientRules { inflated_bytes_max: 1_000 * size_of::<Header>(), ..rules() };
+    let small = ClientRules { decompressed_bytes_max: 1_000 * size_of::<Header>(), ..rules() };
     for compression in [Compression::None, Compression::Zstd] {
         let error = |count| {
             let headers = vec![Header { key: Bytes::new(), value: None }; count];

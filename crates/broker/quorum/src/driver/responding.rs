@@ -52,7 +52,7 @@ impl Driver {
         };
         let address = |id| self.addresses.of_listener(&self.machine, id, &caller.listener_name);
         let (leader_address, log_start_offset) =
-            (response.leader_id.and_then(address), self.shared.log.log_start_offset());
+            (response.leader_id.and_then(address), self.shared.log.local_log_start_offset());
         let mut reply = Reply { response, leader_address, data: Bytes::new(), log_start_offset };
         if let Some(read) = read {
             add_data(self.shared.clone(), &mut reply, read, caller.bytes_max.clamp(1, DATA_BYTES_MAX) as usize).await?;

@@ -100,7 +100,7 @@ async fn the_only_voter_writes_a_snapshot_within_a_minute_keeps_two_and_is_then_
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert_eq!(snapshots(&host), ends[ends.len().saturating_sub(2)..]);
     }
-    assert_eq!(node.quorum.log().log_start_offset(), 0, "the history of changes stays");
+    assert_eq!(node.quorum.log().local_log_start_offset(), 0, "the history of changes stays");
     let writes = disk.hold_writes(".checkpoint");
     tokio::time::sleep(Duration::from_secs(120)).await;
     assert!(!writes.is_reached());
@@ -158,7 +158,7 @@ async fn old_snapshots_expire_and_the_log_starts_at_the_end_of_the_oldest_remain
     let left = snapshots(&host);
     assert_eq!(left.len(), 2);
     let node = start(host.clone()).await.expect("a working disk");
-    assert_eq!(node.quorum.log().log_start_offset(), left[0].0);
+    assert_eq!(node.quorum.log().local_log_start_offset(), left[0].0);
     assert!((0..3).all(|round| has_topic(&node.quorum.image().image, &format!("topic-{round}-0"))));
     node.stop().await;
     for (offset, epoch) in snapshots(&host) {

@@ -82,8 +82,8 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
         }
         Kind::Reading => Ok(sampling::answer_reading(broker).await),
         kind @ (Kind::Lookups | Kind::HotKeys) => sampling::answer_positions(broker, kind, &request.payload),
-        Kind::Offer => peer_reads::answer(&broker.node, &broker.partitions.served, request.payload).await,
-        Kind::Seed => peer_reads::answer_seed(&broker.partitions.served, request.payload),
+        Kind::Repair => peer_reads::answer(&broker.node, &broker.partitions.served, request.payload).await,
+        Kind::BaseSnapshot => peer_reads::answer_base_snapshot(&broker.partitions.served, request.payload),
         Kind::SchemaFeed => schemas::feed::answer(broker, request.payload).await,
         Kind::SchemaWrite => {
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;

@@ -32,7 +32,7 @@ use crate::monitoring::http::HttpListener;
 use crate::monitoring::status::BrokerStatus;
 use crate::network::Network;
 use crate::node::listeners::Listeners;
-use crate::node::memory::{MemoryShares, inflated_bytes};
+use crate::node::memory::{MemoryShares, decompressed_bytes};
 use crate::node::outgoing::{Outgoing, Route};
 use crate::node::tier_store::StoreState;
 use crate::node::{Node, StartError};
@@ -188,7 +188,7 @@ fn publisher(
 ) -> Publisher {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     Publisher {
-        inflated_bytes: inflated_bytes(&broker.node.config(), host::memory_bytes(), cores),
+        decompressed_bytes: decompressed_bytes(&broker.node.config(), host::memory_bytes(), cores),
         node_id: broker.node.id,
         clock: Arc::clone(&broker.node.host.clock),
         incarnation: broker.membership.incarnation,

@@ -101,8 +101,8 @@ impl MetadataListener for Queue {
 
 /// The thread that applies committed metadata.
 pub(crate) struct Publisher {
-    /// See [`inflated_bytes`](crate::node::memory::inflated_bytes).
-    pub(crate) inflated_bytes: RangeInclusive<usize>,
+    /// See [`decompressed_bytes`](crate::node::memory::decompressed_bytes).
+    pub(crate) decompressed_bytes: RangeInclusive<usize>,
     pub(crate) node_id: i32,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) incarnation: Incarnation,
@@ -224,7 +224,7 @@ impl Publisher {
     }
 
     fn finish_starts(&mut self) {
-        while let Some(results) = self.starts.restart_logs() {
+        while let Some(results) = self.starts.truncate_logs_fully() {
             results.into_iter().for_each(|(id, result)| self.check_again(id, result));
         }
         self.starts.answers.clear();
@@ -464,8 +464,8 @@ impl Publisher {
     fn apply_or_retry(&mut self, assigned @ &Assigned { topic, number, is_new, .. }: &Assigned<'_>) {
         self.removed_unopened.remove(&(topic.id, number));
         match self.apply_replica(assigned) {
-            // A restart that keeps failing logs its reason only once.
-            Ok(()) if self.starts.will_restart((topic.id, number)) => {}
+            // A full truncation that keeps failing logs its reason only once.
+            Ok(()) if self.starts.will_truncate_fully((topic.id, number)) => {}
             Ok(()) => drop(self.unusable.remove(&(topic.id, number))),
             Err(error) => self.note_unusable(topic, number, is_new, &error),
         }
@@ -626,7 +626,7 @@ impl Publisher {
     fn log_of(&self, replica: &Assigned<'_>) -> Result<LocatedLog, StorageError> {
         let Assigned { topic, settings, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
-        let mut config = log_settings::of_topic(&topic.name, settings, &self.inflated_bytes);
+        let mut config = log_settings::of_topic(&topic.name, settings, &self.decompressed_bytes);
         let generation = replica.committed.image.tiers.generation(topic.id);
         config.local_retention = generation.map(|_| log_settings::local_retention(settings));
         let config = if self.is_witness() { log_settings::of_witness(config) } else { config };
@@ -762,7 +762,7 @@ fn identify_log(directory: &OpenDirectory, id: &TopicIdPartition, leads: bool) -
 /// After an unclean election, the witness can have the last copy of some records.
 fn save_abandoned(dir: &LogDir, log: &Log, known: &metadata::Partition) {
     let (partition, is_unclean) = (log.id(), known.leader_recovery == LeaderRecovery::Recovering);
-    match if is_unclean { dir.save_before_truncation(log, log.log_start_offset()) } else { Ok(None) } {
+    match if is_unclean { dir.save_before_truncation(log, log.local_log_start_offset()) } else { Ok(None) } {
         Ok(Some(dir)) => tracing::error!(
             %partition, dir = %dir.display(),
             "an unclean election has given up the records of the witness. This directory keeps them for 7 days. To read them, run \

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Weak};
 
 use host::threads::Mutex;
-use storage::{LogDir, Lsn, Position};
+use storage::{LogDir, Lsn, PendingAppend};
 use tokio::sync::{Notify, oneshot};
 
 /// The requests that wait for a log directory.
@@ -17,17 +17,17 @@ pub(crate) struct Acknowledgements {
 }
 
 struct Waiting {
-    /// The positions whose outcome is unknown.
-    positions: Vec<Position>,
+    /// The appends whose outcome is unknown.
+    appends: Vec<PendingAppend>,
     sender: oneshot::Sender<bool>,
 }
 
 impl Waiting {
     /// Returns whether all records are acknowledged, or `None` if that is not known yet.
     fn outcome(&mut self) -> Option<bool> {
-        while let Some(position) = self.positions.last() {
-            match position.outcome()? {
-                Ok(()) => self.positions.pop(),
+        while let Some(pending) = self.appends.last() {
+            match pending.outcome()? {
+                Ok(()) => self.appends.pop(),
                 Err(_) => return Some(false),
             };
         }
@@ -46,10 +46,10 @@ impl Acknowledgements {
         started
     }
 
-    /// Returns a receiver for the outcome: true if the records up to all positions are acknowledged, false if some are lost.
-    pub(crate) fn wait(&self, positions: Vec<Position>) -> oneshot::Receiver<bool> {
+    /// Returns a receiver for the outcome: true if all appends are acknowledged, false if some are lost.
+    pub(crate) fn wait(&self, appends: Vec<PendingAppend>) -> oneshot::Receiver<bool> {
         let (sender, receiver) = oneshot::channel();
-        let mut waiting = Waiting { positions, sender };
+        let mut waiting = Waiting { appends, sender };
         // The task takes the lock after an outcome has changed. So it either finds the request, or the outcome is known here.
         let mut all = self.waiting.lock();
         match waiting.outcome() {

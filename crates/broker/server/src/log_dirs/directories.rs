@@ -59,7 +59,7 @@ impl OpenDirectory {
 
     /// Whether the logs reject appends until there is space.
     pub(crate) fn is_full(&self) -> bool {
-        self.dir.journal().shortage().is_some()
+        self.dir.journal().disk_full_error().is_some()
     }
 
     /// Must be called within a tokio runtime.

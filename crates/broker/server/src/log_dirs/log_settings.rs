@@ -13,12 +13,14 @@ use crate::node::memory::MemoryShares;
 
 /// Returns the settings for the logs of a topic. Internal topics always acknowledge after the flush.
 ///
-/// `inflated_bytes` limits the decompressed size of a batch.
-pub(crate) fn of_topic(name: &str, topic: &TopicConfig, inflated_bytes: &RangeInclusive<usize>) -> LogConfig {
+/// `decompressed_bytes` limits the decompressed size of a batch.
+pub(crate) fn of_topic(name: &str, topic: &TopicConfig, decompressed_bytes: &RangeInclusive<usize>) -> LogConfig {
     let config = of(topic);
     LogConfig {
         ack_from_memory: config.ack_from_memory && !is_internal(name),
-        inflated_bytes_max: config.inflated_bytes_max.clamp(*inflated_bytes.start(), *inflated_bytes.end()),
+        decompressed_bytes_max: config
+            .decompressed_bytes_max
+            .clamp(*decompressed_bytes.start(), *decompressed_bytes.end()),
         ..config
     }
 }
@@ -89,7 +91,7 @@ fn of(topic: &TopicConfig) -> LogConfig {
         index_interval_bytes: topic.index_interval_bytes,
         batch_bytes_max: topic.max_message_bytes,
         // Compression must not keep out a record that the topic accepts without it.
-        inflated_bytes_max: topic.max_message_bytes as usize,
+        decompressed_bytes_max: topic.max_message_bytes as usize,
         compacted: topic.cleanup_policy.compact,
         compaction: CompactionRules {
             delete_retention_ms: topic.delete_retention_ms,
@@ -162,8 +164,8 @@ mod tests {
     fn the_memory_limits_a_decompressed_batch_unless_the_topic_and_a_request_allow_a_larger_one() {
         let limit = |batch_bytes_max: &str| {
             let own = [("max.message.bytes".to_owned(), batch_bytes_max.to_owned())].into_iter().collect();
-            let of_memory = crate::node::memory::inflated_bytes(&broker(), 512 << 20, 2);
-            of_topic("orders", &TopicConfig::resolve(&broker(), &own), &of_memory).inflated_bytes_max
+            let of_memory = crate::node::memory::decompressed_bytes(&broker(), 512 << 20, 2);
+            of_topic("orders", &TopicConfig::resolve(&broker(), &own), &of_memory).decompressed_bytes_max
         };
         assert_eq!(limit("1000000"), 32 << 20);
         assert_eq!(limit("50000000"), 50_000_000);
@@ -225,8 +227,8 @@ mod tests {
         let standalone = BrokerConfig::standalone(std::path::Path::new("/data"));
         let (broker, _) = BrokerConfig::new(&standalone).unwrap();
         let topic = TopicConfig::resolve(&broker, &Overrides::new());
-        let inflated = LogConfig::default().inflated_bytes_max;
-        assert_eq!(of_topic("orders", &topic, &(inflated..=inflated)), LogConfig::default());
+        let decompressed = LogConfig::default().decompressed_bytes_max;
+        assert_eq!(of_topic("orders", &topic, &(decompressed..=decompressed)), LogConfig::default());
         let memory = MemoryShares::of(16 << 30);
         assert_eq!(of_cleaner(&broker, memory), CleanerSettings::default());
     }

@@ -39,7 +39,7 @@ async fn apply(node: &Node, dirs: &[Arc<LogDir>]) {
             partition.is_some_and(|known| known.replicas.contains(&node_id) && !known.isr.contains(&node_id))
         };
         let applied = quorum::spawn_blocking(move || {
-            dir.expire_cut_records(lags);
+            dir.expire_quarantined_records(lags);
             let path = dir.path().to_owned();
             dir.apply_retention().map_err(|error| (path, error))
         });

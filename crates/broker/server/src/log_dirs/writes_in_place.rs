@@ -44,7 +44,7 @@ mod tests {
     use protocol::Uuid;
     use protocol::compression::Compression;
     use protocol::records::BatchBuilder;
-    use storage::{AppendInfo, Log, LogConfig, LogDirOptions, Origin, Position, TopicIdPartition};
+    use storage::{AppendInfo, Log, LogConfig, LogDirOptions, Origin, PendingAppend, TopicIdPartition};
     use tokio::runtime::{Builder, Runtime};
     use tokio::task::try_id;
     use tokio::time::sleep;
@@ -63,9 +63,9 @@ mod tests {
         (dir, log)
     }
 
-    fn append(log: &Arc<Log>) -> Position {
+    fn append(log: &Arc<Log>) -> PendingAppend {
         let batch = BatchBuilder::new(0, Compression::None).append(1, None, Some(b"v"), &[]).build();
-        log.append(batch, AppendInfo { leader_epoch: 0, now_ms: 1, origin: Origin::Client }).unwrap().position
+        log.append(batch, AppendInfo { leader_epoch: 0, now_ms: 1, origin: Origin::Client }).unwrap().pending
     }
 
     /// Blocks the writer of each log until a timer has expired. Returns whether a worker was one of the writers.

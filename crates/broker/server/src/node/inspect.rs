@@ -26,7 +26,7 @@ pub(crate) enum Kind {
     /// A list of [`diagnostics::Position`], and a list of optional [`diagnostics::HotKey`].
     HotKeys = 4,
     /// An offset of a partition, and the records there for the repair of a replica (`partitions::scrub::peer_reads`).
-    Offer = 5,
+    Repair = 5,
     /// An offset of `_schemas`, and the committed batches there (`schemas::feed`).
     SchemaFeed = 6,
     /// An Envelope with a [`registry::Request`] for the leader of `_schemas`, and its [`registry::Response`]. Both are JSON.
@@ -34,13 +34,14 @@ pub(crate) enum Kind {
     /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pulses`). Only for controllers.
     Pulse = 8,
     /// An offset of a partition, and a producer snapshot for a replica that starts there (`partitions::scrub::peer_reads`).
-    Seed = 9,
+    BaseSnapshot = 9,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
-        use Kind::{Changes, HotKeys, Lookups, Offer, Pulse, Reading, SchemaFeed, SchemaWrite, Seed};
-        let all = [Kind::Request, Changes, Reading, Lookups, HotKeys, Offer, SchemaFeed, SchemaWrite, Pulse, Seed];
+        use Kind::{BaseSnapshot, Changes, HotKeys, Lookups, Pulse, Reading, Repair, SchemaFeed, SchemaWrite};
+        let all =
+            [Kind::Request, Changes, Reading, Lookups, HotKeys, Repair, SchemaFeed, SchemaWrite, Pulse, BaseSnapshot];
         all.into_iter().find(|kind| *kind as i8 == code)
     }
 }

@@ -75,7 +75,7 @@ pub(crate) fn queued_bytes_max(config: &BrokerConfig, memory: MemoryShares) -> u
 ///
 /// Each core can recompress a batch, and so hold it about three times. Beyond that, a topic can allow only what fits into a request
 /// without compression.
-pub(crate) fn inflated_bytes(config: &BrokerConfig, memory_bytes: u64, cores: usize) -> RangeInclusive<usize> {
+pub(crate) fn decompressed_bytes(config: &BrokerConfig, memory_bytes: u64, cores: usize) -> RangeInclusive<usize> {
     let of_core = (memory_bytes / 8 / cores.max(2) as u64).clamp(8 * MIB, 256 * MIB) as usize;
     let of_request = config.limits.request_bytes_max.min(queued_bytes_max(config, MemoryShares::of(memory_bytes)));
     of_core..=of_core.max(of_request)

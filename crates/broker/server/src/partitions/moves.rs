@@ -163,7 +163,7 @@ pub(crate) fn begin(
 }
 
 fn start_copy(original: &Log, to: &OpenDirectory) -> Result<Arc<Log>, StorageError> {
-    to.dir.create_future_log(original.id(), (*original.config()).clone(), original.log_start_offset())
+    to.dir.create_future_log(original.id(), (*original.config()).clone(), original.local_log_start_offset())
 }
 
 /// The reason why a replica cannot move.
@@ -338,7 +338,7 @@ impl Mover {
     fn copy_of(&self, original: &Log, to: &OpenDirectory) -> Result<Arc<Log>, StorageError> {
         let name = original.id().topic_partition();
         let known = to.dir.future_log(&name);
-        let fits = |copy: &Arc<Log>| copy.log_end_offset() >= original.log_start_offset();
+        let fits = |copy: &Arc<Log>| copy.log_end_offset() >= original.local_log_start_offset();
         match known.filter(fits) {
             Some(copy) => Ok(copy),
             None => {
@@ -357,12 +357,12 @@ impl Mover {
         let frozen = original.freeze();
         let complete = || {
             frozen.wait()?;
-            if original.spent_epoch().is_some_and(|spent| original.role_epoch() == Some(spent)) {
+            if original.fenced_epoch().is_some_and(|fenced| original.role_epoch() == Some(fenced)) {
                 // The copy would accept appends in this epoch.
                 return Err(StorageError::Closed.into());
             }
             while original.copy_to(copy)? > 0 {}
-            copy.advance_log_start(original.log_start_offset())?;
+            copy.advance_log_start(original.local_log_start_offset())?;
             to.dir.checkpoint()?;
             self.assign(original, to)
         };

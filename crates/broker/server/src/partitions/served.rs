@@ -92,7 +92,7 @@ impl Partition {
 
     /// Returns the log start offset that clients and followers see. The log itself knows only its first local offset.
     pub(crate) fn log_start_offset(&self) -> i64 {
-        let local_start = self.log.log_start_offset();
+        let local_start = self.log.local_log_start_offset();
         self.tiered.load().as_ref().map_or(local_start, |tiered| tiered.pointer.start)
     }
 

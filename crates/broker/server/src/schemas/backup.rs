@@ -22,7 +22,7 @@ use tier::{Folder, seal, unseal};
 use tokio::time::{Instant, sleep};
 
 use super::feed::{self, Bookmark};
-use super::follower::INFLATED_BYTES_MAX;
+use super::follower::DECOMPRESSED_BYTES_MAX;
 use super::{PATIENCE, RETRY_PAUSE, Unavailable, catch_up, writer};
 use crate::Broker;
 use crate::node::{Node, long_work};
@@ -194,7 +194,7 @@ async fn replay(
         let add = || {
             Batches::new(&portion.batches).try_fold(portion.high_watermark, |_, batch| {
                 let (header, batch) = batch?;
-                for record in records(&portion.batches.slice_ref(batch), INFLATED_BYTES_MAX)? {
+                for record in records(&portion.batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX)? {
                     let record = record?;
                     if is_wanted(&record.value) {
                         schemas.apply(record.offset, record.key.unwrap_or_default(), record.value);

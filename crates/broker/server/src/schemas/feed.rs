@@ -98,7 +98,7 @@ async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Porti
     let partition = from.partition(broker)?;
     // The high watermark only rises, so the check must precede it.
     let (is_latest, log) = (partition.check(Replica::check_latest_offset).is_ok(), Arc::clone(&partition.log));
-    let (log_start, high_watermark) = (log.log_start_offset(), log.high_watermark());
+    let (log_start, high_watermark) = (log.local_log_start_offset(), log.high_watermark());
     let (offset, mut batches) = (from.offset.max(log_start), Bytes::new());
     if offset < high_watermark {
         let request =

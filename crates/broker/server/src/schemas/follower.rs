@@ -18,7 +18,7 @@ use crate::Broker;
 use crate::membership::health;
 use crate::node::{Node, long_work, topic_settings};
 
-pub(super) const INFLATED_BYTES_MAX: usize = 64 << 20;
+pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The pause of the background task after a failure.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
@@ -193,7 +193,7 @@ impl Replay {
         let (from, mut found, mut skipped) = (self.position.offset, 0, None);
         for batch in Batches::new(&portion.batches) {
             let (header, batch) = batch?;
-            for record in records(&portion.batches.slice_ref(batch), INFLATED_BYTES_MAX)? {
+            for record in records(&portion.batches.slice_ref(batch), DECOMPRESSED_BYTES_MAX)? {
                 let record = record?;
                 found += i64::from(record.offset >= from.max(first_end));
                 let Some(key) = record.key.filter(|_| record.offset >= from && !header.is_control()) else { continue };

@@ -112,7 +112,7 @@ pub(super) async fn execute(
 /// Waits as a producer with acks=all does.
 async fn commit(broker: &Broker, partition: &Partition, appended: Appended) -> Result<(), ErrorCode> {
     partition.meter.produced();
-    if partition.acknowledgements.wait(vec![appended.position]).await != Ok(true) {
+    if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
     broker.partitions.served.committed(partition, appended.last_offset + 1, Instant::now() + TIMEOUT).await

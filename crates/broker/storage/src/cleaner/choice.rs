@@ -47,7 +47,7 @@ pub(crate) struct LogFacts {
     pub(crate) rules: CompactionRules,
     /// End of the cleaned part.
     pub(crate) cleaned_offset: Option<i64>,
-    pub(crate) log_start_offset: i64,
+    pub(crate) local_log_start_offset: i64,
     pub(crate) log_end_offset: i64,
     /// All records below this offset are committed, belong to no open transaction, and are flushed in segments.
     pub(crate) settled_offset: i64,
@@ -71,8 +71,8 @@ pub(crate) struct DirtyPart {
 impl LogFacts {
     /// Returns the dirty part of the log. Like Kafka, only includes whole segments, without open transactions.
     pub(crate) fn dirty_part(&self, now_ms: i64) -> DirtyPart {
-        let within = |offset: &i64| (self.log_start_offset..=self.log_end_offset).contains(offset);
-        let first_dirty_offset = self.cleaned_offset.filter(within).unwrap_or(self.log_start_offset);
+        let within = |offset: &i64| (self.local_log_start_offset..=self.log_end_offset).contains(offset);
+        let first_dirty_offset = self.cleaned_offset.filter(within).unwrap_or(self.local_log_start_offset);
         let first_uncleanable_offset = self.cleanable_end(first_dirty_offset, now_ms).max(first_dirty_offset);
         let bytes = |wanted: &dyn Fn(&InactiveSegment) -> bool| -> u64 {
             self.segments.iter().filter(|segment| wanted(segment)).map(|segment| segment.size_bytes).sum()
@@ -130,7 +130,7 @@ mod tests {
         LogFacts {
             rules: CompactionRules::default(),
             cleaned_offset: None,
-            log_start_offset: 0,
+            local_log_start_offset: 0,
             log_end_offset: count * 100 + 50,
             settled_offset: count * 100 + 50,
             segments: (0..count).map(segment).collect(),
@@ -158,7 +158,7 @@ mod tests {
     #[test]
     fn a_checkpoint_outside_of_the_log_is_ignored() {
         for cleaned in [-1, 99, 451] {
-            let facts = LogFacts { cleaned_offset: Some(cleaned), log_start_offset: 100, ..log(4) };
+            let facts = LogFacts { cleaned_offset: Some(cleaned), local_log_start_offset: 100, ..log(4) };
             assert_eq!(offsets(&facts, 0), (100, 400), "{cleaned}");
         }
     }

@@ -12,13 +12,13 @@ use protocol::records::{BatchError, BatchHeader, RecordRefs, open_batch, read_en
 use super::choice::DirtyPart;
 use super::filter::{CleaningRound, Filter, Outcome};
 use super::grouping::{GroupLimits, Member, group};
-use super::input::{Pace, ReadBatch, SegmentReader};
+use super::input::{OnProgress, ReadBatch, SegmentReader};
 use super::offset_map::OffsetMap;
 use super::output::Output;
 use super::transactions::CleanedTransactions;
 use super::{CleanError, CleanerSettings};
 use crate::files::names;
-use crate::log::{INFLATED_BYTES_MAX, Inactive, Log, Scan};
+use crate::log::{DECOMPRESSED_BYTES_MAX, Inactive, Log, Scan};
 use crate::log_dir::LogDir;
 use crate::segment::{Segment, SegmentError, remedy};
 use crate::{StorageError, TopicIdPartition};
@@ -82,7 +82,7 @@ pub(super) struct Cleaning<'a> {
     /// Secret key of the hashes.
     pub(super) secret: [u8; 16],
     /// Limits the speed, or cancels the cleaning.
-    pub(super) pace: Pace<'a>,
+    pub(super) on_progress: OnProgress<'a>,
 }
 
 /// The result of rewriting segments.
@@ -122,13 +122,13 @@ impl Cleaning<'_> {
         }
     }
 
-    /// Scans a segment. The cleaned offset passes a skipped segment, and only the end of a hole lowers it again. Without a hole, a later
+    /// Scans a segment. The cleaned offset passes a skipped segment, and only the removal of a corrupt range lowers it again. Without such a range, a later
     /// cleaning would remove the tombstones of that segment, and keep their values.
     fn confirm_damage(&self, base_offset: i64) -> Result<bool, CleanError> {
         let segment = self.log.segment_holding(base_offset).ok_or(CleanError::Canceled)?;
         let mut scan = Scan::new(self.log, Arc::clone(&segment));
         while let bytes @ 1.. = scan.step()? {
-            (self.pace)(bytes as usize)?;
+            (self.on_progress)(bytes as usize)?;
         }
         let found = segment.findings().filter(|found| found.is_complete).ok_or(CleanError::Canceled)?;
         if found.has_damaged_bytes() {
@@ -137,14 +137,14 @@ impl Cleaning<'_> {
         Ok(found.has_damaged_bytes())
     }
 
-    /// A new segment would turn the missing end of a file into a gap, and its other holes would count as repaired.
+    /// A new segment would turn the missing end of a file into a gap, and its other corrupt ranges would count as repaired.
     fn damaged(&self) -> Result<Skipped, CleanError> {
         let mut damaged = Skipped::from_iter(self.log.damaged_segments().map(|segment| segment.base_offset()));
         for segment in self.log.segments_from(0) {
             if damaged.contains(&segment.base_offset()) {
                 segment.mark()?;
             } else if segment.awaits_check() {
-                // If its hole has vanished, the check must first lower the cleaned offset.
+                // If its corrupt range has vanished, the check must first lower the cleaned offset.
                 damaged.insert(segment.base_offset());
                 self.log.suspect(segment.base_offset());
             }
@@ -156,19 +156,19 @@ impl Cleaning<'_> {
         Ok(damaged)
     }
 
-    /// Stores the offsets that a start needs after this cleaning, and proves the transaction indexes.
+    /// Stores the offsets that a start needs after this cleaning, and verifies the transaction indexes.
     fn prepare(&self) -> Result<(), CleanError> {
         // A repair has lowered the cleaned offset since the dirty part was determined.
-        let cleaned_end = self.dir.cleaned_offset(self.log).unwrap_or(i64::MAX).max(self.log.log_start_offset());
+        let cleaned_end = self.dir.cleaned_offset(self.log).unwrap_or(i64::MAX).max(self.log.local_log_start_offset());
         if cleaned_end < self.dirty_part.first_dirty_offset {
             return Err(CleanError::Canceled);
         }
         // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
-        let pace = |bytes| (self.pace)(bytes).is_ok();
+        let on_progress = |bytes| (self.on_progress)(bytes).is_ok();
         for segment in self.log.segments_from(0) {
-            if !pace(0) || !self.log.prove_index(&segment, &pace)? {
+            if !on_progress(0) || !self.log.verify_transaction_index(&segment, &on_progress)? {
                 return Err(CleanError::Canceled);
             }
         }
@@ -244,7 +244,7 @@ impl Cleaning<'_> {
             Ok(!is_full)
         };
         match locate(segment, from)? {
-            Some(position) => reader.read(segment, position, self.pace, &mut on_batch)?,
+            Some(position) => reader.read(segment, position, self.on_progress, &mut on_batch)?,
             None => segment.release_file(),
         }
         Ok(is_full)
@@ -367,7 +367,7 @@ impl Cleaning<'_> {
         unreadable: &mut Option<UnreadableBatches>,
     ) -> Result<bool, CleanError> {
         let mut is_same = true;
-        reader.read(segment, 0, self.pace, &mut |ReadBatch { header, bytes }| {
+        reader.read(segment, 0, self.on_progress, &mut |ReadBatch { header, bytes }| {
             let (outcome, index_entry) = filter.filter(&header, bytes).unwrap_or_else(|fault| {
                 UnreadableBatches::add(unreadable, header.base_offset, &format!("{fault}{}", remedy(&fault)));
                 (Outcome::Unchanged, filter.pass_damaged(&header))
@@ -377,10 +377,10 @@ impl Cleaning<'_> {
             }
             is_same &= outcome == Outcome::Unchanged;
             match outcome {
-                Outcome::Unchanged => output.push(&header, bytes, self.pace)?,
+                Outcome::Unchanged => output.push(&header, bytes, self.on_progress)?,
                 Outcome::Changed(batch) => {
                     let header = BatchHeader::parse(&batch).expect("the filter returns valid batches");
-                    output.push(&header, &batch, self.pace)?;
+                    output.push(&header, &batch, self.on_progress)?;
                 }
                 Outcome::Removed => {}
             }
@@ -393,7 +393,7 @@ impl Cleaning<'_> {
     fn replace(&self, group: &[Inactive], cleaned: &Segment) -> Result<(), CleanError> {
         let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
         let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
-        let are_whole = originals.iter().all(|original| self.log.holes_of(original).is_empty());
+        let are_whole = originals.iter().all(|original| self.log.corrupt_ranges_of(original).is_empty());
         // A copy that has begun meanwhile can have a value that this cleaning removes together with its tombstone.
         let has_new_copy = !self.keeps_deletions && self.log.keeps_deletions();
         let replaced = match are_whole && !has_new_copy {
@@ -421,7 +421,7 @@ fn locate(segment: &Segment, offset: i64) -> Result<Option<u64>, CleanError> {
 
 /// Adds the keys of a batch. Returns `false` if the map is full. Adds nothing if a record cannot be read.
 fn note_keys(map: &mut OffsetMap, header: &BatchHeader, batch: &[u8], from: i64) -> Result<bool, BatchError> {
-    let (header, payload) = open_batch(header, batch, *INFLATED_BYTES_MAX)?;
+    let (header, payload) = open_batch(header, batch, *DECOMPRESSED_BYTES_MAX)?;
     let records = RecordRefs::new(header.records_count, &payload);
     records.clone().try_for_each(|record| record.map(drop))?;
     for record in records {

@@ -11,7 +11,7 @@ use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::files::leader_epochs::EpochStart;
 use crate::files::transaction_index::AbortedTransaction;
-use crate::log::INFLATED_BYTES_MAX;
+use crate::log::DECOMPRESSED_BYTES_MAX;
 use crate::producers::LastRecord;
 
 /// Parameters of one cleaning.
@@ -167,7 +167,7 @@ impl<'a> Filter<'a> {
     ) -> Result<Outcome, BatchError> {
         // Like Kafka, writes the remaining records of formats 0 and 1 in format 2.
         let is_legacy = header.is_legacy();
-        let (header, payload) = open_batch(header, batch, *INFLATED_BYTES_MAX)?;
+        let (header, payload) = open_batch(header, batch, *DECOMPRESSED_BYTES_MAX)?;
         let header = &header;
         let has_tombstone = self.select_records(header, &payload)?;
         if self.kept.count() == 0 {

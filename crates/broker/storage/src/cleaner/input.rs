@@ -1,4 +1,4 @@
-//! Reads whole segments in large pieces.
+//! Reads whole segments in large chunks.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::segment::{Segment, check_within};
 const READ_BYTES_MIN: usize = 64 * 1024;
 
 /// Called with the number of bytes after each read. Can pause, or cancel the cleaning with an error.
-pub(super) type Pace<'a> = &'a dyn Fn(usize) -> Result<(), CleanError>;
+pub(super) type OnProgress<'a> = &'a dyn Fn(usize) -> Result<(), CleanError>;
 
 /// A batch of a segment.
 pub(super) struct ReadBatch<'a> {
@@ -58,10 +58,10 @@ impl SegmentReader {
         &mut self,
         segment: &Segment,
         position: u64,
-        pace: Pace<'_>,
+        on_progress: OnProgress<'_>,
         on_batch: OnBatch<'_>,
     ) -> Result<(), CleanError> {
-        let read = self.read_open(segment, position, pace, on_batch);
+        let read = self.read_open(segment, position, on_progress, on_batch);
         segment.release_file();
         read
     }
@@ -70,7 +70,7 @@ impl SegmentReader {
         &mut self,
         segment: &Segment,
         position: u64,
-        pace: Pace<'_>,
+        on_progress: OnProgress<'_>,
         on_batch: OnBatch<'_>,
     ) -> Result<(), CleanError> {
         let file = segment.log_file()?;
@@ -79,7 +79,7 @@ impl SegmentReader {
         let io = |source| StorageError::io(&segment.path(names::LOG), source);
         loop {
             let unreadable = |source| CleanError::Unreadable { segment: segment.base_offset(), offset, source };
-            window.fill_at_pace(HEADER_BYTES, pace, io)?;
+            window.fill_and_report(HEADER_BYTES, on_progress, io)?;
             if window.bytes().is_empty() {
                 return Ok(());
             }
@@ -94,9 +94,9 @@ impl SegmentReader {
             if size > window.buffer.len() {
                 check_offsets(segment, &header, offset, next_position)?.map_err(unreadable)?;
             }
-            window.fill_at_pace(size + HEADER_BYTES, pace, io)?;
+            window.fill_and_report(size + HEADER_BYTES, on_progress, io)?;
             let bytes = window.bytes().get(..size).unwrap_or_default();
-            // Without the adjacent batches, the hole would grow, and a repair could not prove what it had.
+            // Without the adjacent batches, the corrupt range would grow, and a repair could not prove what it had.
             verify(bytes).map_err(unreadable)?;
             // The CRC does not cover the offset. After compaction, a damaged offset would look like a gap.
             let next = window.bytes().get(size..).and_then(|next| BatchHeader::parse(next).ok());
@@ -146,16 +146,16 @@ impl<'a> Window<'a> {
         self.bytes().len() as u64 + self.end.saturating_sub(self.next)
     }
 
-    /// Calls [`fill`](Window::fill), and `pace` if anything was read.
-    fn fill_at_pace(
+    /// Calls [`fill`](Window::fill), and `on_progress` if anything was read.
+    fn fill_and_report(
         &mut self,
         wanted: usize,
-        pace: Pace<'_>,
+        on_progress: OnProgress<'_>,
         failed: impl Fn(io::Error) -> StorageError,
     ) -> Result<(), CleanError> {
         match self.fill(wanted).map_err(failed)? {
             0 => Ok(()),
-            read => pace(read),
+            read => on_progress(read),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Writes compacted segments in large pieces.
+//! Writes compacted segments in large chunks.
 
 use std::io;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use host::{File, OpenMode};
 use protocol::records::BatchHeader;
 
 use super::CleanError;
-use super::input::Pace;
+use super::input::OnProgress;
 use crate::StorageError;
 use crate::files::names;
 use crate::files::transaction_index::AbortedTransaction;
@@ -41,16 +41,21 @@ impl Output {
     }
 
     /// Appends a batch.
-    pub(crate) fn push(&mut self, header: &BatchHeader, batch: &[u8], pace: Pace<'_>) -> Result<(), CleanError> {
+    pub(crate) fn push(
+        &mut self,
+        header: &BatchHeader,
+        batch: &[u8],
+        on_progress: OnProgress<'_>,
+    ) -> Result<(), CleanError> {
         let position = self.segment.append(header, self.index_interval_bytes);
         if position + batch.len() as u64 > i32::MAX as u64 {
             // Batches can grow when they are compressed again or converted from an old format.
             return Err(CleanError::TooLarge { segment: self.segment.base_offset() });
         }
-        for piece in batch.chunks(WRITE_BYTES) {
-            self.buffer.extend_from_slice(piece);
+        for chunk in batch.chunks(WRITE_BYTES) {
+            self.buffer.extend_from_slice(chunk);
             if self.buffer.len() >= WRITE_BYTES {
-                pace(self.buffer.len())?;
+                on_progress(self.buffer.len())?;
                 self.write()?;
                 self.file.sync_data().map_err(|source| self.error(source))?;
             }

@@ -42,7 +42,7 @@ pub(crate) fn finish_replacement(disk: &Arc<dyn Disk>, dir: &Path, entries: &[Di
     if found.is_none() {
         return Ok(false);
     }
-    // This only renames and removes files, so it needs no stamp.
+    // This only renames and removes files, so it needs no fingerprint.
     let partition_dir = PartitionDir::without_topic(disk.clone(), dir.to_owned());
     finish_replacements(&partition_dir, found, entries)?;
     Ok(true)

@@ -162,7 +162,7 @@ impl Cleaner {
         let started = self.host.clock.monotonic();
         let mut secret = [0; 16];
         self.host.random.fill(&mut secret);
-        let pace = |bytes| self.pace(&chosen.log, bytes, &settings);
+        let on_progress = |bytes| self.throttle_or_cancel(&chosen.log, bytes, &settings);
         let cleaning = Cleaning {
             dir: chosen.dir,
             log: &chosen.log,
@@ -172,7 +172,7 @@ impl Cleaner {
             settings: &settings,
             now_ms: self.host.clock.now_ms(),
             secret,
-            pace: &pace,
+            on_progress: &on_progress,
         };
         let mut cleaned = cleaning.run()?;
         chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.truncation_count)?;
@@ -181,7 +181,7 @@ impl Cleaner {
     }
 
     /// Waits for the rate limit. Returns an error if the cleaning is no longer wanted.
-    fn pace(&self, log: &Log, bytes: usize, settings: &CleanerSettings) -> Result<(), CleanError> {
+    fn throttle_or_cancel(&self, log: &Log, bytes: usize, settings: &CleanerSettings) -> Result<(), CleanError> {
         let now = self.host.clock.monotonic();
         let wait = self.throttle.lock().note(now, bytes, settings.bytes_per_second);
         if wait > Duration::ZERO {

@@ -1,20 +1,20 @@
-//! `N.txnproof`: shows that the transaction index of a segment is complete. Only Yeoul has this file, and Apache Kafka ignores it.
+//! `N.txnproof`, the index checksum: shows that the transaction index of a segment is complete. Only Yeoul has this file, and Apache Kafka ignores it.
 //!
 //! The file has 45 bytes: version 0 (u8), the fields of [`LastBatch`] and of [`Digest`] in their order, and the CRC-32C of these bytes (u32).
-//! The CRC continues the [`Stamp`] of the partition, because two partitions can have the same marker at the same position.
+//! The CRC continues the [`PartitionFingerprint`], because two partitions can have the same marker at the same position.
 
 use bytes::{Buf, BufMut};
 use protocol::records::BatchHeader;
 
 use super::transaction_index::ENTRY_BYTES;
-use super::{Malformed, Stamp};
+use super::{Malformed, PartitionFingerprint};
 
 const VERSION: u8 = 0;
 const CRC_AT: usize = 41;
 
 /// The claim that the first entries of an index are all aborted transactions of a segment, up to and including one batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TransactionProof {
+pub struct IndexChecksum {
     /// The last batch that the claim covers.
     pub last_batch: LastBatch,
     /// The entries.
@@ -77,7 +77,7 @@ impl Digest {
 }
 
 /// Encodes the file.
-pub fn encode(TransactionProof { last_batch, entries }: TransactionProof, stamp: Stamp) -> Vec<u8> {
+pub fn encode(IndexChecksum { last_batch, entries }: IndexChecksum, fingerprint: PartitionFingerprint) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     bytes.put_u64(last_batch.position);
     bytes.put_u64(last_batch.end_position);
@@ -86,18 +86,19 @@ pub fn encode(TransactionProof { last_batch, entries }: TransactionProof, stamp:
     bytes.put_u32(last_batch.crc);
     bytes.put_u32(entries.count);
     bytes.put_u32(entries.crc);
-    bytes.put_u32(crc32c::crc32c_append(stamp.0, &bytes));
+    bytes.put_u32(crc32c::crc32c_append(fingerprint.0, &bytes));
     bytes
 }
 
-/// Decodes the file. Ignores bytes after the checksum, because the broker overwrites the file in place.
+/// Decodes the file. Ignores bytes after the CRC, because the broker overwrites the file in place.
 ///
 /// # Errors
-/// The file is too short, or its version or its CRC is wrong. The proof of another partition has a wrong CRC.
-pub fn decode(bytes: &[u8], stamp: Stamp) -> Result<TransactionProof, Malformed> {
-    let (mut fields, crc) = bytes.split_at_checked(CRC_AT).ok_or(Malformed::because("the proof is too short"))?;
-    if !crc.starts_with(&crc32c::crc32c_append(stamp.0, fields).to_be_bytes()) || fields.get_u8() != VERSION {
-        return Err(Malformed::because("the CRC or the version of the proof is wrong"));
+/// The file is too short, or its version or its CRC is wrong. The file of another partition has a wrong CRC.
+pub fn decode(bytes: &[u8], fingerprint: PartitionFingerprint) -> Result<IndexChecksum, Malformed> {
+    let (mut fields, crc) =
+        bytes.split_at_checked(CRC_AT).ok_or(Malformed::because("the index checksum is too short"))?;
+    if !crc.starts_with(&crc32c::crc32c_append(fingerprint.0, fields).to_be_bytes()) || fields.get_u8() != VERSION {
+        return Err(Malformed::because("the CRC or the version of the index checksum is wrong"));
     }
     let last_batch = LastBatch {
         position: fields.get_u64(),
@@ -106,7 +107,7 @@ pub fn decode(bytes: &[u8], stamp: Stamp) -> Result<TransactionProof, Malformed>
         leader_epoch: fields.get_i32(),
         crc: fields.get_u32(),
     };
-    Ok(TransactionProof { last_batch, entries: Digest { count: fields.get_u32(), crc: fields.get_u32() } })
+    Ok(IndexChecksum { last_batch, entries: Digest { count: fields.get_u32(), crc: fields.get_u32() } })
 }
 
 #[cfg(test)]
@@ -124,21 +125,24 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_shortened_or_changed_proof_is_rejected() {
+    fn a_foreign_shortened_or_changed_index_checksum_is_rejected() {
         let last_batch = LastBatch { position: 1, end_position: 2, end_offset: 3, leader_epoch: 4, crc: 5 };
-        let proof = TransactionProof { last_batch, entries: Digest::default().extended(&INDEX) };
-        let bytes = encode(proof, Stamp(1));
-        assert!(decode(&bytes, Stamp(2)).is_err());
-        assert_eq!((bytes.len(), decode(&bytes, Stamp(1))), (45, Ok(proof)));
-        assert!((0..bytes.len()).all(|len| decode(&bytes[..len], Stamp(1)).is_err()));
-        assert!(flipped(&bytes).all(|changed| decode(&changed, Stamp(1)).is_err()));
+        let checksum = IndexChecksum { last_batch, entries: Digest::default().extended(&INDEX) };
+        let bytes = encode(checksum, PartitionFingerprint(1));
+        assert!(decode(&bytes, PartitionFingerprint(2)).is_err());
+        assert_eq!((bytes.len(), decode(&bytes, PartitionFingerprint(1))), (45, Ok(checksum)));
+        assert!((0..bytes.len()).all(|len| decode(&bytes[..len], PartitionFingerprint(1)).is_err()));
+        assert!(flipped(&bytes).all(|changed| decode(&changed, PartitionFingerprint(1)).is_err()));
     }
 
     #[test]
     fn a_digest_accepts_later_entries_but_no_missing_or_changed_one() {
-        let (first, proven) = (&INDEX[..ENTRY_BYTES], &INDEX[..2 * ENTRY_BYTES]);
+        let (first, verified) = (&INDEX[..ENTRY_BYTES], &INDEX[..2 * ENTRY_BYTES]);
         let digest = Digest::default().extended(first).extended(first);
-        assert_eq!([&INDEX, proven, first].map(|index| digest.entries_in(index)), [Some(proven), Some(proven), None]);
-        assert!(flipped(proven).all(|changed| digest.entries_in(&changed).is_none()));
+        assert_eq!(
+            [&INDEX, verified, first].map(|index| digest.entries_in(index)),
+            [Some(verified), Some(verified), None]
+        );
+        assert!(flipped(verified).all(|changed| digest.entries_in(&changed).is_none()));
     }
 }

@@ -31,12 +31,12 @@ pub use whole::{load_whole, remove_if_there, set_marker, store_whole};
 
 /// Shows to which partition a derived file belongs: the CRC-32C of the topic id and the partition number (i32).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Stamp(u32);
+pub struct PartitionFingerprint(u32);
 
-impl Stamp {
-    /// Returns the stamp of a partition.
-    pub fn of(id: &TopicIdPartition) -> Stamp {
-        Stamp(crc32c::crc32c_append(crc32c::crc32c(&id.topic_id.0), &id.partition.to_be_bytes()))
+impl PartitionFingerprint {
+    /// Returns the fingerprint of a partition.
+    pub fn of(id: &TopicIdPartition) -> PartitionFingerprint {
+        PartitionFingerprint(crc32c::crc32c_append(crc32c::crc32c(&id.topic_id.0), &id.partition.to_be_bytes()))
     }
 }
 
@@ -67,7 +67,7 @@ pub(crate) fn is_failure(error: &io::Error) -> bool {
     !is_missing && !passes
 }
 
-/// The kernel caches files in pieces of up to this size. It keeps a piece that is only partly inside the evicted range.
+/// The kernel caches files in chunks of up to this size. It keeps a chunk that is only partly inside the evicted range.
 const FOLIO_BYTES_MAX: u64 = 2 << 20;
 
 /// Lets the next reads from a position on see what the disk has. After a failed flush, Linux keeps the unwritten pages in its cache, and

@@ -12,14 +12,14 @@ pub const OFFSET_INDEX: &str = ".index";
 pub const TIME_INDEX: &str = ".timeindex";
 /// Suffix of an index of aborted transactions.
 pub const TRANSACTION_INDEX: &str = ".txnindex";
-/// Suffix of the proof that such an index is complete.
-pub const TRANSACTION_PROOF: &str = ".txnproof";
+/// Suffix of the checksum file, which shows that such an index is complete.
+pub const INDEX_CHECKSUM: &str = ".txnproof";
 /// The suffixes of all files of a segment. The log file is first.
-pub const SEGMENT_FILES: [&str; 5] = [LOG, OFFSET_INDEX, TIME_INDEX, TRANSACTION_INDEX, TRANSACTION_PROOF];
+pub const SEGMENT_FILES: [&str; 5] = [LOG, OFFSET_INDEX, TIME_INDEX, TRANSACTION_INDEX, INDEX_CHECKSUM];
 /// Suffix of a producer snapshot.
 pub const PRODUCER_SNAPSHOT: &str = ".snapshot";
 /// Suffix of the producer snapshot with which a log has started from the tier. Apache Kafka ignores it.
-pub const PRODUCER_SEED: &str = ".seed";
+pub const BASE_PRODUCER_SNAPSHOT: &str = ".seed";
 /// Suffix of an empty file: the segment that ends at its offset may not be flushed. Apache Kafka ignores it.
 pub const UNFLUSHED: &str = ".unflushed";
 /// Suffix of a snapshot of the metadata log.

@@ -3,7 +3,7 @@
 //! The file contains version 1 (i16), the CRC-32C of all later bytes (u32), the number of entries (i32), and entries of 46 bytes. An entry
 //! describes one batch. Apache Kafka writes one entry for each producer, and uses the last of several.
 //!
-//! A log adds the [`Stamp`] of its partition (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores them.
+//! A log adds its [`PartitionFingerprint`] (u32). Apache Kafka includes these bytes in the CRC, and otherwise ignores them.
 
 use std::path::Path;
 
@@ -13,20 +13,20 @@ use protocol::messages::ProducerSnapshot;
 pub use protocol::messages::producer_snapshot::ProducerEntry;
 use protocol::{Message, Reader, Writer};
 
-use super::{FileError, Malformed, Stamp, whole};
+use super::{FileError, Malformed, PartitionFingerprint, whole};
 
 const VERSION: i16 = 1;
 const CRC_AT: usize = 2;
 const CRC_END: usize = 6;
 
-/// Encodes the file. Without a stamp, it has the same bytes as in Apache Kafka.
-pub fn encode(entries: Vec<ProducerEntry>, stamp: Option<Stamp>) -> Vec<u8> {
+/// Encodes the file. Without a fingerprint, it has the same bytes as in Apache Kafka.
+pub fn encode(entries: Vec<ProducerEntry>, fingerprint: Option<PartitionFingerprint>) -> Vec<u8> {
     let mut writer = Writer::new();
     writer.i16(VERSION);
     let snapshot = ProducerSnapshot { crc: 0, producer_entries: entries };
     snapshot.encode(&mut writer, VERSION).expect("every version can encode integers");
     let mut bytes = Vec::from(writer.into_bytes());
-    bytes.extend(stamp.iter().flat_map(|stamp| stamp.0.to_be_bytes()));
+    bytes.extend(fingerprint.iter().flat_map(|fingerprint| fingerprint.0.to_be_bytes()));
     let crc = crc32c::crc32c(&bytes[CRC_END..]);
     bytes[CRC_AT..CRC_END].copy_from_slice(&crc.to_be_bytes());
     bytes
@@ -35,13 +35,15 @@ pub fn encode(entries: Vec<ProducerEntry>, stamp: Option<Stamp>) -> Vec<u8> {
 /// Decodes the file of any partition.
 ///
 /// # Errors
-/// The file is incomplete, its version is not 1, its CRC is wrong, or other bytes than a stamp follow the entries.
+/// The file is incomplete, its version is not 1, its CRC is wrong, or other bytes than a fingerprint follow the entries.
 pub fn decode(bytes: &[u8]) -> Result<Vec<ProducerEntry>, Malformed> {
-    decode_stamped(bytes).map(|(entries, _)| entries)
+    decode_with_fingerprint(bytes).map(|(entries, _)| entries)
 }
 
-/// Decodes the file, and returns its stamp if it has one.
-pub(crate) fn decode_stamped(bytes: &[u8]) -> Result<(Vec<ProducerEntry>, Option<Stamp>), Malformed> {
+/// Decodes the file, and returns its fingerprint if it has one.
+pub(crate) fn decode_with_fingerprint(
+    bytes: &[u8],
+) -> Result<(Vec<ProducerEntry>, Option<PartitionFingerprint>), Malformed> {
     let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
     let malformed = |error: protocol::DecodeError| Malformed(error.to_string().into());
     if reader.i16().map_err(malformed)? != VERSION {
@@ -51,12 +53,12 @@ pub(crate) fn decode_stamped(bytes: &[u8]) -> Result<(Vec<ProducerEntry>, Option
     if crc32c::crc32c(&bytes[CRC_END..]) != snapshot.crc {
         return Err(Malformed::because("the CRC of the producer snapshot is wrong"));
     }
-    let stamp = match bytes[bytes.len() - reader.remaining()..] {
+    let fingerprint = match bytes[bytes.len() - reader.remaining()..] {
         [] => None,
-        [a, b, c, d] => Some(Stamp(u32::from_be_bytes([a, b, c, d]))),
+        [a, b, c, d] => Some(PartitionFingerprint(u32::from_be_bytes([a, b, c, d]))),
         _ => return Err(Malformed::because("unknown bytes follow the last entry of the producer snapshot")),
     };
-    Ok((snapshot.producer_entries, stamp))
+    Ok((snapshot.producer_entries, fingerprint))
 }
 
 /// Reads the file, if it exists.
@@ -68,7 +70,7 @@ pub fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<ProducerEntry>>, 
     decode(&bytes).map(Some).map_err(|source| FileError::Malformed { path: path.to_owned(), source })
 }
 
-/// Replaces the file with one that has no stamp. It is on disk when this returns.
+/// Replaces the file with one that has no fingerprint. It is on disk when this returns.
 ///
 /// # Errors
 /// Those of [`store_whole`](super::store_whole).

@@ -19,7 +19,7 @@ use super::{FileError, Malformed, whole};
 /// Name of the file that `kafka-storage format` creates in a log directory.
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 /// Largest size of a decompressed batch in bytes. Kafka's batches have at most 8 MiB.
-const INFLATED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// Size at which a batch of records is completed.
 const BATCH_BYTES: usize = 1 << 20;
 
@@ -133,7 +133,7 @@ pub fn decode(content: &Bytes) -> Result<Snapshot, Malformed> {
     for batch in Batches::new(content) {
         let (header, bytes) = batch.map_err(malformed)?;
         verify(bytes).map_err(malformed)?;
-        for record in records(&content.slice_ref(bytes), INFLATED_BYTES_MAX).map_err(malformed)? {
+        for record in records(&content.slice_ref(bytes), DECOMPRESSED_BYTES_MAX).map_err(malformed)? {
             reading.record(header.is_control(), record.map_err(malformed)?)?;
         }
     }

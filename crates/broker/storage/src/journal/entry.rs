@@ -63,7 +63,7 @@ pub(crate) trait Owner: Send + Sync {
     fn start_at(self: Arc<Self>, offset: i64);
     /// Called when entries of the log cannot be written. The queue then has no append of the log. Must not call the journal.
     fn fail(self: Arc<Self>);
-    /// Returns whether appends of the log are lost, so that later ones would follow a hole.
+    /// Returns whether appends of the log are lost, so that later ones would follow a gap.
     fn has_failed(&self) -> bool;
 }
 

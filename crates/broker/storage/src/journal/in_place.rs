@@ -21,7 +21,7 @@ pub(super) const QUICK_WRITE_MAX: Duration = Duration::from_millis(1);
 /// A larger backlog belongs to the journal's thread.
 const OFFER_BYTES_MAX: usize = 32 * 1024;
 
-pub(super) type Offer = Box<dyn Fn() + Send + Sync>;
+pub(super) type WriteOffer = Box<dyn Fn() + Send + Sync>;
 
 impl Journal {
     /// Sets the function that offers small appends. It must not block, and should soon cause a call of
@@ -29,7 +29,7 @@ impl Journal {
     ///
     /// The journal's thread also calls it when it finds a write in place unfinished, so that another thread takes over the duties of the
     /// blocked one.
-    pub fn offer_writes(&self, offer: Offer) {
+    pub fn offer_writes(&self, offer: WriteOffer) {
         assert!(self.offer.set(offer).is_ok(), "the journal already offers its writes");
     }
 

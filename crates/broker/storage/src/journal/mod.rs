@@ -74,7 +74,7 @@ pub struct Journal {
     limits: JournalLimits,
     /// Held by the thread that writes. Acquire it before all other locks.
     writer: Mutex<JournalWriter>,
-    offer: OnceLock<in_place::Offer>,
+    offer: OnceLock<in_place::WriteOffer>,
     queue: Mutex<Queue>,
     /// Whether the queue rejects any entries. Readable without the lock of the queue.
     is_refusing: AtomicBool,
@@ -521,7 +521,7 @@ impl Journal {
     pub(crate) fn fail_space_waiters(&self, error: StorageError) {
         if error.is_disk_full() {
             // Rejecting new entries limits the space that the segments will need.
-            self.change_refusals(|queue| queue.shortage = Some(StorageError::Failing(error.to_string().into())));
+            self.change_refusals(|queue| queue.disk_full = Some(StorageError::Failing(error.to_string().into())));
         }
         self.ring.lock().release_failure = Some(error);
         self.space_changed.notify_all();
@@ -547,16 +547,16 @@ impl Journal {
     }
 
     /// Returns the failure because of which the journal rejects all entries except those that free space. It means that the disk is full.
-    pub fn shortage(&self) -> Option<StorageError> {
-        if self.is_refusing.load(Ordering::Acquire) { self.queue.lock().shortage.clone() } else { None }
+    pub fn disk_full_error(&self) -> Option<StorageError> {
+        if self.is_refusing.load(Ordering::Acquire) { self.queue.lock().disk_full.clone() } else { None }
     }
 
     /// Accepts all entries again, because the segments can be written again. Logs that lost appends must have been truncated to their
     /// durable ends, or reject appends until they are.
-    pub(crate) fn end_shortage(&self) {
+    pub(crate) fn clear_disk_full(&self) {
         let _failing = self.failing.lock();
         self.ring.lock().release_failure = None;
-        self.change_refusals(|queue| queue.shortage = None);
+        self.change_refusals(|queue| queue.disk_full = None);
     }
 
     /// Accepts entries again after a failure. All durable entries must have been [released](Journal::release), and every log truncated to

@@ -25,7 +25,7 @@ pub(super) struct Queue {
     /// The failure because of which all entries are rejected.
     pub(super) refusal: Option<StorageError>,
     /// Set while the disk is full. Only [essential](Entry::is_essential) entries are accepted then.
-    pub(super) shortage: Option<StorageError>,
+    pub(super) disk_full: Option<StorageError>,
     pub(super) closing: bool,
     /// Set while the journal's thread lets others write [in place](super::in_place).
     pub(super) has_standby: bool,
@@ -45,7 +45,7 @@ impl Queue {
             segment_bytes: 0,
             next_lsn: durable.0 + 1,
             refusal: None,
-            shortage: None,
+            disk_full: None,
             closing: false,
             has_standby: false,
             wipe_up_to: None,
@@ -62,7 +62,7 @@ impl Queue {
         if let Some(error) = &self.refusal {
             return Err(error.clone());
         }
-        self.shortage.as_ref().filter(|_| !is_essential).map_or(Ok(()), |error| Err(error.clone()))
+        self.disk_full.as_ref().filter(|_| !is_essential).map_or(Ok(()), |error| Err(error.clone()))
     }
 
     /// Returns whether the journal's thread can sleep.
@@ -150,7 +150,7 @@ impl Queue {
         group: &mut Vec<QueuedEntry>,
         error: StorageError,
     ) -> Vec<QueuedEntry> {
-        self.shortage = Some(error);
+        self.disk_full = Some(error);
         let keeps = group.iter().any(|queued| !queued.entry.is_essential());
         let all = group.drain(..).chain(self.entries.drain(..));
         let (kept, lost): (Vec<_>, Vec<_>) = all.partition(|queued| keeps && queued.entry.is_essential());
@@ -171,7 +171,7 @@ impl Queue {
     /// Accepts entries again. The numbers continue, so a new entry never has the number of a lost one.
     pub(super) fn resume(&mut self) {
         self.refusal = None;
-        self.shortage = None;
+        self.disk_full = None;
     }
 
     pub(super) fn close(&mut self, drain: bool) {

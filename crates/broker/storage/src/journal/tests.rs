@@ -43,7 +43,7 @@ fn journal(value_bytes: &[usize]) -> SimDisk {
     let info = AppendInfo { leader_epoch: 3, now_ms: 1, origin: Origin::Client };
     for (number, value_bytes) in value_bytes.iter().enumerate() {
         let appended = logs[number % 2].append(batch(number as u8, *value_bytes), info).unwrap();
-        appended.position.wait().unwrap();
+        appended.pending.wait().unwrap();
     }
     disk.kill();
     disk

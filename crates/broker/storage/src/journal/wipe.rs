@@ -40,9 +40,9 @@ impl WrittenBlocks {
         self.0.iter().any(|block| *block <= up_to)
     }
 
-    /// Returns the next piece to wipe. The oldest frames follow the `head`, and vanish first: a recovery without superblocks must not find
+    /// Returns the next chunk to wipe. The oldest frames follow the `head`, and vanish first: a recovery without superblocks must not find
     /// an old truncation without the appends after it.
-    fn next_piece(&self, head: u64, up_to: Lsn, bytes_max: usize) -> Option<Range<u64>> {
+    fn next_chunk(&self, head: u64, up_to: Lsn, bytes_max: usize) -> Option<Range<u64>> {
         let head = block_at(head).min(self.0.len());
         let first = (head..self.0.len()).chain(0..head).find(|block| self.0[*block] <= up_to)?;
         let count = self.0[first..].iter().take(bytes_max / BLOCK_BYTES).take_while(|block| **block <= up_to).count();
@@ -88,9 +88,9 @@ impl Journal {
         }
     }
 
-    /// Writes the next piece of a wipe. Only the writer may call this.
+    /// Writes the next chunk of a wipe. Only the writer may call this.
     pub(super) fn continue_wipe(&self, up_to: Lsn) {
-        let wiped = self.wipe_piece(up_to);
+        let wiped = self.wipe_chunk(up_to);
         if !matches!(wiped, Ok(true)) {
             match wiped {
                 // A file system that copies on write needs space for the zeroes.
@@ -103,16 +103,16 @@ impl Journal {
         self.wake_wipe_waiters();
     }
 
-    /// Returns whether a piece was left.
-    fn wipe_piece(&self, up_to: Lsn) -> Result<bool, StorageError> {
+    /// Returns whether a chunk was left.
+    fn wipe_chunk(&self, up_to: Lsn) -> Result<bool, StorageError> {
         let bytes_max = if self.queue.lock().entries.is_empty() { ZERO_BYTES } else { BUSY_ZERO_BYTES };
         let state = self.ring.lock();
-        let Some(piece) = state.written.next_piece(state.ring.head(), up_to, bytes_max) else { return Ok(false) };
-        assert!(state.ring.is_free(&piece), "a wipe would overwrite a live frame");
+        let Some(chunk) = state.written.next_chunk(state.ring.head(), up_to, bytes_max) else { return Ok(false) };
+        assert!(state.ring.is_free(&chunk), "a wipe would overwrite a live frame");
         drop(state);
-        self.with_file(|file| file::write_zeroes(file, piece.start, piece.end))
+        self.with_file(|file| file::write_zeroes(file, chunk.start, chunk.end))
             .map_err(|source| StorageError::io(&self.path, source))?;
-        self.ring.lock().written.set(piece, BLANK);
+        self.ring.lock().written.set(chunk, BLANK);
         Ok(true)
     }
 

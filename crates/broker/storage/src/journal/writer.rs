@@ -94,7 +94,7 @@ impl Journal {
         (self.callbacks.announced)();
     }
 
-    /// Waits for entries. A wipe uses this time, and gets at least one piece for each group. Returns `None` when the journal is closed.
+    /// Waits for entries. A wipe uses this time, and gets at least one chunk for each group. Returns `None` when the journal is closed.
     fn await_entries(&self) -> Option<MutexGuard<'_, Queue>> {
         let mut queue = self.queue.lock();
         loop {
@@ -204,7 +204,7 @@ impl Journal {
                 break Err(StorageError::Closed.into());
             }
             let reserve = if is_essential { 0 } else { layout.reserve_bytes(state.ring.capacity()) };
-            if state.ring.has_space_for(layout.frames().chain(pieces(reserve))) {
+            if state.ring.has_space_for(layout.frames().chain(chunks(reserve))) {
                 break Ok(());
             }
             if let Some(error) = &state.release_failure {
@@ -306,8 +306,8 @@ impl Journal {
     }
 }
 
-/// Splits the space reserved for essential entries into pieces, because it does not have to be contiguous.
-fn pieces(bytes: u64) -> impl Iterator<Item = u64> {
+/// Splits the space reserved for essential entries into chunks, because it does not have to be contiguous.
+fn chunks(bytes: u64) -> impl Iterator<Item = u64> {
     std::iter::repeat_n(bytes / 8, 8)
 }
 

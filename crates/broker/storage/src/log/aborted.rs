@@ -1,6 +1,6 @@
 //! Aborted transactions. They stay in memory until their markers have left the tail and the transaction index is on disk.
 //!
-//! If an index has no proof, a reader scans its own batches up to their markers. So it never waits for a rebuild.
+//! If an index has no valid checksum, a reader scans its own batches up to their markers. So it never waits for a rebuild.
 
 use host::threads::RwLock;
 
@@ -115,9 +115,9 @@ impl Log {
         Ok(found)
     }
 
-    /// Returns all aborted transactions that overlap the offsets, or `None` until the indexes are proven. A scan would miss a transaction
+    /// Returns all aborted transactions that overlap the offsets, or `None` until the indexes are verified. A scan would miss a transaction
     /// that is open there without a record.
-    pub(super) fn proven_aborted(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
+    pub(super) fn verified_aborted(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
         let recent = self.aborted.overlapping(from, to);
         if !self.is_below_tail(from) {
             return Ok(Some(recent));
@@ -125,7 +125,7 @@ impl Log {
         Ok(self.in_segments(|| self.find_in_indexes(from, to))?.map(|indexed| merged(indexed, recent)))
     }
 
-    /// Returns `None` if one of the necessary indexes has no proof, or is missing with its segment.
+    /// Returns `None` if one of the necessary indexes has no valid checksum, or is missing with its segment.
     fn find_in_indexes(&self, from: i64, to: i64) -> Result<Option<Vec<AbortedTransaction>>, StorageError> {
         let begins_later = |producer: &ProducerEntry| producer.current_txn_first_offset >= to;
         let mut found = Vec::new();
@@ -197,7 +197,7 @@ impl Log {
             let decided = self.aborted_between(request.offset, end);
             let decided = decided.and_then(|aborted| self.decided_part(&request, slice, aborted));
             // Otherwise the entries may be gone, although the slice still refers to their records.
-            if self.generation() == generation && self.log_start_offset() <= request.offset {
+            if self.generation() == generation && self.local_log_start_offset() <= request.offset {
                 return self.checked_read(|| Ok(decided?));
             }
         }

@@ -121,7 +121,7 @@ impl Log {
 
     /// Returns the batches of the `count` offsets before `end`, as far as they fit into one read.
     fn batches_before(&self, end: i64, count: usize) -> Option<Vec<Bytes>> {
-        let offset = end.saturating_sub_unsigned(count as u64).max(self.log_start_offset());
+        let offset = end.saturating_sub_unsigned(count as u64).max(self.local_log_start_offset());
         let request =
             ReadRequest { offset, max_bytes: DECODED_BYTES_MAX, min_one_batch: false, up_to: ReadLimit::HighWatermark };
         let run = self.load(self.read(request).ok()?.data).ok()??;

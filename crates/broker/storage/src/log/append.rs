@@ -8,14 +8,14 @@ use protocol::records::{BatchHeader, SchemaCheck, set_base_offset_and_epoch};
 use super::leadership::Role;
 use super::producer_files::PendingSnapshot;
 use super::validate::{Checked, CheckedBatch, check};
-use super::{AppendInfo, Appended, Log, LogConfig, Origin, Position, Writer};
+use super::{AppendInfo, Appended, Log, LogConfig, Origin, PendingAppend, Writer};
 use crate::journal::{Entry, EntryKind};
 use crate::producers::{Admission, Duplicate};
 use crate::tail::TailBatch;
 use crate::{AppendError, StorageError};
 
 impl Log {
-    /// Appends batches and assigns their offsets. Wait for the returned position before you acknowledge the records. Never blocks on disk
+    /// Appends batches and assigns their offsets. Wait for [`Appended::pending`] before you acknowledge the records. Never blocks on disk
     /// I/O.
     ///
     /// Changes a `BytesMut` in place and keeps it in memory. A `Bytes` is copied first if it is shared. An append for a client must first
@@ -31,7 +31,7 @@ impl Log {
     /// - `Leadership`: the log does not lead in this epoch.
     /// - `Producer`: the epoch, the sequence number or the transaction does not match the producer's state.
     /// - `Frozen`: a move has paused the log. Append the returned records again when the move has ended.
-    /// - `Storage`: a refusal, a [spent epoch](Log::spent_epoch), or the disk error that keeps the journal from growing for a large batch.
+    /// - `Storage`: a refusal, a [fenced epoch](Log::fenced_epoch), or the disk error that keeps the journal from growing for a large batch.
     pub fn append(self: &Arc<Self>, records: impl Into<BytesMut>, info: AppendInfo) -> Result<Appended, AppendError> {
         self.append_with_schemas(records.into(), info, None)
     }
@@ -80,18 +80,18 @@ impl Log {
         writer.leadership.check(Role::Leader, info.leader_epoch)?;
         self.check_usable()?;
         self.check_disk_space()?;
-        self.check_unspent(info.leader_epoch)?;
+        self.check_not_fenced(info.leader_epoch)?;
         if offset.is_some_and(|offset| offset != self.log_end_offset()) {
             return Err(AppendError::OtherEnd);
         }
-        if let Some(duplicate) = writer.admit(&checked.batches, info.origin, self.log_start_offset())? {
+        if let Some(duplicate) = writer.admit(&checked.batches, info.origin, self.local_log_start_offset())? {
             return Ok(self.answer_duplicate(duplicate));
         }
         let appended = self.append_checked(&mut writer, checked, &info, &config)?;
-        let is_shared = self.share(&writer, appended.last_offset + 1, &config);
+        let is_fetchable = self.make_fetchable(&writer, appended.last_offset + 1, &config);
         drop(writer);
         drop(frozen);
-        if is_shared {
+        if is_fetchable {
             self.watchers.call_followers();
         } else if config.ack_from_memory {
             self.watchers.call();
@@ -110,8 +110,8 @@ impl Log {
 
     /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains deletions and settings.
     pub(super) fn check_disk_space(&self) -> Result<(), StorageError> {
-        let shortage = self.context.journal.shortage().filter(|_| !self.is_metadata_log());
-        shortage.map_or(Ok(()), Err)
+        let disk_full = self.context.journal.disk_full_error().filter(|_| !self.is_metadata_log());
+        disk_full.map_or(Ok(()), Err)
     }
 
     /// Returns the result for a duplicate batch, which may not be on disk yet. The batch's timestamp replaces the time of the append.
@@ -120,8 +120,8 @@ impl Log {
             base_offset: duplicate.base_offset,
             last_offset: duplicate.last_offset,
             log_append_time_ms: duplicate.timestamp,
-            log_start_offset: self.log_start_offset(),
-            position: self.end_position(),
+            local_log_start_offset: self.local_log_start_offset(),
+            pending: self.pending_to_end(),
             duplicate: true,
         }
     }
@@ -137,11 +137,11 @@ impl Log {
         let base_offset = self.log_end_offset();
         let bytes = assign_offsets(bytes, &mut batches, base_offset, info.leader_epoch);
         let byte_count = bytes.len();
-        let position = self.append_final(writer, bytes, &batches, config, info.now_ms)?;
+        let pending = self.append_final(writer, bytes, &batches, config, info.now_ms)?;
         let last_offset = batches.last().map_or(base_offset, |batch| batch.header.last_offset());
         self.counts.add(last_offset + 1 - base_offset, byte_count);
-        let log_start_offset = self.log_start_offset();
-        Ok(Appended { base_offset, last_offset, log_append_time_ms, log_start_offset, position, duplicate: false })
+        let local_log_start_offset = self.local_log_start_offset();
+        Ok(Appended { base_offset, last_offset, log_append_time_ms, local_log_start_offset, pending, duplicate: false })
     }
 
     /// Appends batches that have their final offsets and leader epochs, and returns their end.
@@ -152,8 +152,8 @@ impl Log {
         batches: &[CheckedBatch],
         config: &LogConfig,
         now_ms: i64,
-    ) -> Result<Position, StorageError> {
-        let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.end_position()) };
+    ) -> Result<PendingAppend, StorageError> {
+        let Some((first, last)) = batches.first().zip(batches.last()) else { return Ok(self.pending_to_end()) };
         let (offset, log_end_offset) = (first.header.base_offset, self.log_end_offset());
         let route = self.choose_route(writer, log_end_offset, records.len())?;
         // The append is admitted, and only its writer can fail it now. Push to the tail before submitting, so that a reader woken by the
@@ -169,7 +169,7 @@ impl Log {
         };
         self.submit(writer, route, append);
         self.counts.note_append(now_ms);
-        Ok(self.end_position())
+        Ok(self.pending_to_end())
     }
 
     /// Adds batches to the tail, and updates producers, transactions and leader epochs. Does this for one batch after the other, because a
@@ -223,11 +223,11 @@ impl Writer {
         &self,
         batches: &[CheckedBatch],
         origin: Origin,
-        log_start_offset: i64,
+        local_log_start_offset: i64,
     ) -> Result<Option<Duplicate>, AppendError> {
         for batch in batches {
             if let Admission::Duplicate(duplicate) = self.producers.check(&batch.header, batch.marker, origin)? {
-                if duplicate.last_offset < log_start_offset {
+                if duplicate.last_offset < local_log_start_offset {
                     self.producers.check_old_duplicate(&batch.header)?;
                 }
                 return Ok(Some(duplicate));

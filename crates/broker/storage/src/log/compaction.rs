@@ -50,7 +50,7 @@ impl Log {
     }
 
     /// Returns whether compaction may have removed records below an offset in favor of records from that offset on. A truncation there would
-    /// lose their keys, so a follower must [restart](Log::restart_at) and copy the whole log again. Blocks on disk I/O.
+    /// lose their keys, so a follower must [truncate its log fully](Log::truncate_fully_and_start_at) and copy it again. Blocks on disk I/O.
     ///
     /// Only committed records replace others, so this needs an unclean election. The cleaned offset alone is no limit: it does not cover an
     /// interrupted cleaning, nor gaps that this log has copied from a leader or from another log directory.
@@ -87,7 +87,7 @@ impl Log {
 
     /// Returns whether a record is missing between the log start offset and `end_offset`.
     fn has_gap_below(&self, end_offset: i64) -> Result<bool, StorageError> {
-        let mut next = self.log_start_offset();
+        let mut next = self.local_log_start_offset();
         while next < end_offset {
             let (from, run) = (next, self.read_run(next, self.log_end_offset())?.unwrap_or_default());
             for (header, _) in Batches::new(&run).map_while(Result::ok) {
@@ -122,7 +122,7 @@ impl Log {
         Ok(LogFacts {
             rules,
             cleaned_offset,
-            log_start_offset: self.log_start_offset(),
+            local_log_start_offset: self.local_log_start_offset(),
             log_end_offset: self.log_end_offset(),
             settled_offset,
             segments: self.inactive_segments().into_iter().map(fact).collect::<Result<_, _>>()?,

@@ -10,7 +10,7 @@ use crate::cleaner::CompactionRules;
 use crate::segment::RollRules;
 
 /// Largest size of a decompressed batch, in bytes: 1/8 of the memory. A broker with more memory can have accepted a larger batch.
-pub static INFLATED_BYTES_MAX: LazyLock<usize> =
+pub static DECOMPRESSED_BYTES_MAX: LazyLock<usize> =
     LazyLock::new(|| (host::memory_bytes() / 8).clamp(8 << 20, 256 << 20) as usize);
 
 /// The topic settings that apply to a partition's log.
@@ -28,8 +28,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `max.message.bytes`.
     pub batch_bytes_max: u32,
-    /// The largest decompressed size of a new batch from a client, in bytes. Reads accept [`INFLATED_BYTES_MAX`].
-    pub inflated_bytes_max: usize,
+    /// The largest decompressed size of a new batch from a client, in bytes. Reads accept [`DECOMPRESSED_BYTES_MAX`].
+    pub decompressed_bytes_max: usize,
     /// Whether `cleanup.policy` contains `compact`.
     pub compacted: bool,
     /// Settings of log compaction.
@@ -64,7 +64,7 @@ impl Default for LogConfig {
             index_bytes: 10 * 1024 * 1024,
             index_interval_bytes: 4096,
             batch_bytes_max: 1_048_588,
-            inflated_bytes_max: *INFLATED_BYTES_MAX,
+            decompressed_bytes_max: *DECOMPRESSED_BYTES_MAX,
             compacted: false,
             compaction: CompactionRules::default(),
             retention: RetentionRules { delete: true, ms: Some(7 * 24 * 60 * 60 * 1000), bytes: None },
@@ -90,7 +90,7 @@ impl LogConfig {
             timestamp_after_max_ms: self.timestamp_after_max_ms,
             // Decompress every batch, so that only readable records are accepted.
             open_compressed: true,
-            inflated_bytes_max: self.inflated_bytes_max.min(*INFLATED_BYTES_MAX),
+            decompressed_bytes_max: self.decompressed_bytes_max.min(*DECOMPRESSED_BYTES_MAX),
         }
     }
 

@@ -10,7 +10,7 @@ use protocol::records::{BatchError, Batches, read_end_txn, verify};
 use super::fetched::check_follows;
 use super::read::Load;
 use super::validate::CheckedBatch;
-use super::{Log, Position};
+use super::{Log, PendingAppend};
 use crate::{AppendError, StorageError};
 
 /// The state of a log's move to another log directory.
@@ -19,32 +19,32 @@ pub(super) struct MoveState {
     pub(super) frozen: RwLock<bool>,
     /// The copy in the other log directory.
     copy: Mutex<Weak<Log>>,
-    /// Whether the log may have restarted since it was last copied. This is unknown after the log was opened.
-    may_have_restarted: AtomicBool,
+    /// Whether the log may have been fully truncated since it was last copied. This is unknown after the log was opened.
+    may_be_fully_truncated: AtomicBool,
 }
 
 impl MoveState {
     pub(super) fn new() -> MoveState {
-        MoveState { frozen: RwLock::new(false), copy: Mutex::default(), may_have_restarted: AtomicBool::new(true) }
+        MoveState { frozen: RwLock::new(false), copy: Mutex::default(), may_be_fully_truncated: AtomicBool::new(true) }
     }
 
-    pub(super) fn note_restart(&self) {
-        self.may_have_restarted.store(true, Ordering::Release);
+    pub(super) fn note_full_truncation(&self) {
+        self.may_be_fully_truncated.store(true, Ordering::Release);
     }
 
-    /// Returns whether the log may have restarted since the last call.
-    fn take_restart(&self) -> bool {
-        self.may_have_restarted.swap(false, Ordering::AcqRel)
+    /// Returns whether the log may have been fully truncated since the last call.
+    fn take_full_truncation(&self) -> bool {
+        self.may_be_fully_truncated.swap(false, Ordering::AcqRel)
     }
 }
 
 impl Log {
-    /// Rejects appends until the log is [thawed](Log::thaw). Waits for running appends, and returns the position at the end of the log.
-    pub fn freeze(self: &Arc<Self>) -> Position {
+    /// Rejects appends until the log is [thawed](Log::thaw). Waits for running appends, and returns a pending append for all records.
+    pub fn freeze(self: &Arc<Self>) -> PendingAppend {
         *self.moving.frozen.write() = true;
         let _writer = self.writer.lock();
         self.status.set_closed(true);
-        self.end_position()
+        self.pending_to_end()
     }
 
     /// Accepts appends again, and calls the [watchers](Log::watch).
@@ -77,14 +77,14 @@ impl Log {
             let truncation_count = self.truncation_count();
             self.empty_outdated(copy)?;
             self.truncate_diverged(copy)?;
-            self.seed_copy(copy)?;
+            self.copy_base_snapshot_to(copy)?;
             let last_deleted = self.epochs.read().last_deleted;
             copy.epochs.write().last_deleted =
-                last_deleted.filter(|last| last.start_offset + 1 == copy.log_start_offset());
+                last_deleted.filter(|last| last.start_offset + 1 == copy.local_log_start_offset());
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
             let read = self.read_whole_run(offset, limit, Load::Verified);
-            if offset < self.log_start_offset() {
+            if offset < self.local_log_start_offset() {
                 // Retention has overtaken the copy. The read can have skipped a marker, whose transaction would stay open.
                 continue;
             }
@@ -109,27 +109,27 @@ impl Log {
     /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
     fn check_progress(&self, copy: &Log, offset: i64, truncation_count: u64) -> Result<(), BatchError> {
         let repeats = self.common_end(copy) <= offset;
-        if repeats && !self.is_truncated_since(truncation_count) && self.log_start_offset() <= offset {
+        if repeats && !self.is_truncated_since(truncation_count) && self.local_log_start_offset() <= offset {
             return Err(BatchError::InvalidRecord("the leader epoch of a batch contradicts leader-epoch-checkpoint"));
         }
         Ok(())
     }
 
-    /// Empties the copy of a compacted log that may have restarted. The copy can [lack keys](Log::truncation_loses_keys) that this log has
+    /// Empties the copy of a compacted log that may have been fully truncated. The copy can [lack keys](Log::truncation_loses_keys) that this log has
     /// received again, and the leader epochs do not show that. After a start, the cleaner may also not have known the copy.
     fn empty_outdated(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
-        if self.moving.take_restart() && self.may_be_compacted() && !copy.is_empty() {
-            let restarted = copy.restart_copy(self.log_start_offset());
-            return restarted.inspect_err(|_| self.moving.note_restart());
+        if self.moving.take_full_truncation() && self.may_be_compacted() && !copy.is_empty() {
+            let truncated = copy.truncate_copy_fully(self.local_log_start_offset());
+            return truncated.inspect_err(|_| self.moving.note_full_truncation());
         }
         Ok(())
     }
 
-    /// Repeats the truncations and restarts of this log in a copy.
+    /// Repeats the partial and full truncations of this log in a copy.
     fn truncate_diverged(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
-        let (log_start_offset, common_end) = (self.log_start_offset(), self.common_end(copy));
-        if !(copy.log_start_offset()..=common_end).contains(&log_start_offset) {
-            copy.restart_copy(log_start_offset)
+        let (local_start, common_end) = (self.local_log_start_offset(), self.common_end(copy));
+        if !(copy.local_log_start_offset()..=common_end).contains(&local_start) {
+            copy.truncate_copy_fully(local_start)
         } else if common_end < copy.log_end_offset() || copy.is_truncating() {
             copy.truncate_copy(common_end)
         } else {
@@ -171,7 +171,7 @@ impl Log {
     /// # Errors
     /// `Invalid` if a batch is incomplete, damaged or out of order. `LargerThanJournal` and `Storage` as for [`append`](Log::append). No
     /// batch is appended.
-    pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<Position, AppendError> {
+    pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         self.check_usable()?;
         let (records, batches) =

@@ -1,4 +1,4 @@
-//! The holes of a log: reads refuse them, and report the signs of further holes. `docs/decisions/repair.md` has the reasons.
+//! The corrupt ranges of a log: reads refuse them, and report the signs of further damage. `docs/decisions/repair.md` has the reasons.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use super::gaps::BOUNDARY_OFFSETS;
 use crate::StorageError;
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::{evict_pages_from, names};
-use crate::segment::{Findings, Hole, HoleScan, Segment, SegmentError};
+use crate::segment::{CorruptRange, CorruptionScan, Findings, Segment, SegmentError};
 
-/// A check of all batches of a segment. The log knows the holes when it ends.
+/// A check of all batches of a segment. The log knows the corrupt ranges when it ends.
 pub struct Scan {
     log: Arc<Log>,
     segment: Arc<Segment>,
-    /// With the log's number of cut segments at the first step.
-    progress: Option<(HoleScan, u64)>,
+    /// With the log's number of segment truncations at the first step.
+    progress: Option<(CorruptionScan, u64)>,
     is_suspect: bool,
 }
 
@@ -45,10 +45,10 @@ impl Scan {
     /// Checks the next few MiB, past the page cache. Returns their size, or 0 at the end. Blocks on disk I/O.
     ///
     /// # Errors
-    /// The process has too many open files. An unreadable file is no error, but a hole.
+    /// The process has too many open files. An unreadable file is no error, but a corrupt range.
     pub fn step(&mut self) -> Result<u64, StorageError> {
         let Scan { log, segment, progress, is_suspect } = self;
-        let (scan, segment_cuts) = progress.get_or_insert_with(|| log.begin_scan(segment));
+        let (scan, segment_truncations) = progress.get_or_insert_with(|| log.begin_scan(segment));
         let bytes = segment.borrow_file(|| scan.step(segment))?;
         if bytes == 0 {
             let findings = scan.finish(segment);
@@ -56,7 +56,7 @@ impl Scan {
             if *is_suspect && !findings.has_damaged_bytes() {
                 let _ = segment.borrow_file(|| segment.log_file().map(|file| evict_pages_from(&*file, 0)));
             }
-            log.end_scan(segment, findings, *segment_cuts);
+            log.end_scan(segment, findings, *segment_truncations);
         }
         Ok(bytes)
     }
@@ -68,7 +68,7 @@ impl Log {
         self.segments_from(0).into_iter().map(|segment| Scan::new(self, segment)).collect()
     }
 
-    fn begin_scan(&self, segment: &Segment) -> (HoleScan, u64) {
+    fn begin_scan(&self, segment: &Segment) -> (CorruptionScan, u64) {
         let state = self.destage.lock();
         // An open file stays readable after somebody has deleted it.
         if !state.unsynced.iter().any(|unsynced| std::ptr::eq(&**unsynced, segment)) {
@@ -76,7 +76,10 @@ impl Log {
         }
         let offsets = segment.base_offset()..self.end_of(segment);
         let epochs = self.expected_epochs(&offsets);
-        (HoleScan::new(segment.size(), offsets, self.log_start_offset()).with_epochs(epochs), state.segment_cuts)
+        (
+            CorruptionScan::new(segment.size(), offsets, self.local_log_start_offset()).with_epochs(epochs),
+            state.segment_truncations,
+        )
     }
 
     /// Returns the leader epochs that the batches at these offsets must have.
@@ -85,7 +88,7 @@ impl Log {
         if self.is_truncating() { LeaderEpochs::default() } else { self.epochs.read().within(offsets) }
     }
 
-    fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, segment_cuts: u64) {
+    fn end_scan(&self, segment: &Arc<Segment>, findings: Findings, segment_truncations: u64) {
         // The cleaner may have skipped a segment that was unreadable for a while. It must see those keys before it removes tombstones.
         let was_damaged = segment.findings().is_some_and(|known| known.has_damaged_bytes()) || segment.awaits_check();
         let is_damaged = findings.has_damaged_bytes();
@@ -98,13 +101,13 @@ impl Log {
         if self.position_of(std::slice::from_ref(segment)).is_none() || self.is_deleted() || self.is_closed() {
             return;
         }
-        let is_filled = findings.holes.last().is_some_and(|hole| hole.offsets.end > self.end_of(segment));
-        if state.segment_cuts != segment_cuts || is_filled {
+        let is_filled = findings.corrupt_ranges.last().is_some_and(|range| range.offsets.end > self.end_of(segment));
+        if state.segment_truncations != segment_truncations || is_filled {
             return self.context.suspects.add(self, segment);
         }
         segment.set_findings(findings);
         drop(state);
-        if is_damaged || !self.holes_of(segment).is_empty() {
+        if is_damaged || !self.corrupt_ranges_of(segment).is_empty() {
             // The cleaner repeats this before it relies on the mark.
             let _ = segment.mark();
         } else if segment.is_marked() {
@@ -117,62 +120,68 @@ impl Log {
         self.segment_after(segment).map_or_else(|| segment.next_offset(), |next| next.base_offset())
     }
 
-    /// Returns the offset from which a missing record is a hole.
+    /// Returns the offset from which a missing record is a corrupt range.
     pub(super) fn first_expected_offset(&self) -> i64 {
-        if self.config.load().is_of_witness { self.history_end() } else { self.log_start_offset() }
+        if self.config.load().is_of_witness { self.history_end() } else { self.local_log_start_offset() }
     }
 
     /// Returns the offsets whose records are known to be damaged or missing, in ascending order. Can block on disk I/O.
-    pub fn holes(&self) -> Vec<Range<i64>> {
-        let holes = self.damaged_segments().flat_map(|segment| self.holes_of(&segment));
+    pub fn corrupt_ranges(&self) -> Vec<Range<i64>> {
+        let corrupt_ranges = self.damaged_segments().flat_map(|segment| self.corrupt_ranges_of(&segment));
         let start = self.first_expected_offset();
         self.missing_start()
             .into_iter()
-            .chain(holes)
-            .map(|hole| hole.offsets.start.max(start)..hole.offsets.end)
+            .chain(corrupt_ranges)
+            .map(|range| range.offsets.start.max(start)..range.offsets.end)
             .collect()
     }
 
     pub(crate) fn damaged_segments(&self) -> impl Iterator<Item = Arc<Segment>> {
         let is_scanned = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.is_complete);
-        self.segments_from(0).into_iter().filter(is_scanned).filter(|segment| !self.holes_of(segment).is_empty())
+        self.segments_from(0)
+            .into_iter()
+            .filter(is_scanned)
+            .filter(|segment| !self.corrupt_ranges_of(segment).is_empty())
     }
 
     /// Omits deleted records, the history of a witness, and the gaps that compaction can have caused.
-    pub(crate) fn holes_of(&self, segment: &Segment) -> Vec<Hole> {
+    pub(crate) fn corrupt_ranges_of(&self, segment: &Segment) -> Vec<CorruptRange> {
         let Some(found) = segment.findings() else { return Vec::new() };
-        let is_gap = |hole: &Hole| {
-            hole.positions.is_empty()
-                && hole.missing_bytes == 0
-                && (found.has_gaps || is_wide(&hole.offsets) || self.may_be_compacted())
+        let is_gap = |range: &CorruptRange| {
+            range.positions.is_empty()
+                && range.missing_bytes == 0
+                && (found.has_gaps || is_wide(&range.offsets) || self.may_be_compacted())
         };
-        let has_records = |hole: &&Hole| hole.offsets.end > hole.offsets.start.max(self.first_expected_offset());
-        found.holes.iter().filter(has_records).filter(|hole| !is_gap(hole)).cloned().collect()
+        let has_records =
+            |range: &&CorruptRange| range.offsets.end > range.offsets.start.max(self.first_expected_offset());
+        found.corrupt_ranges.iter().filter(has_records).filter(|range| !is_gap(range)).cloned().collect()
     }
 
-    /// Returns the hole before the first segment, if the log starts earlier. Its first batch can start below the log start offset.
-    pub(super) fn missing_start(&self) -> Option<Hole> {
+    /// Returns the corrupt range before the first segment, if the log starts earlier. Its first batch can start below the log start offset.
+    pub(super) fn missing_start(&self) -> Option<CorruptRange> {
         let first = self.segments.read().first()?.base_offset();
         let missing = self.first_expected_offset()..first;
-        let is_hole = !missing.is_empty() && !is_wide(&missing) && !self.is_truncating();
-        is_hole.then_some(Hole { offsets: 0..first, ..Hole::default() })
+        let is_corrupt = !missing.is_empty() && !is_wide(&missing) && !self.is_truncating();
+        is_corrupt.then_some(CorruptRange { offsets: 0..first, ..CorruptRange::default() })
     }
 
-    /// Fails if an offset is in a hole. A reader would otherwise get damaged records, or skip the missing ones.
+    /// Fails if an offset is in a corrupt range. A reader would otherwise get damaged records, or skip the missing ones.
     pub(super) fn check_whole(&self, offset: i64) -> Result<(), SegmentError> {
         let Some(segment) = self.is_below_tail(offset).then(|| self.segment_holding(offset)).flatten() else {
             return Ok(());
         };
         self.check_end(&segment)?;
-        let mut holes = self.missing_start().into_iter().chain(self.holes_of(&segment));
-        holes.find(|hole| hole.offsets.contains(&offset)).map_or(Ok(()), |hole| Err(segment.refusal(&hole)))
+        let mut corrupt_ranges = self.missing_start().into_iter().chain(self.corrupt_ranges_of(&segment));
+        corrupt_ranges
+            .find(|range| range.offsets.contains(&offset))
+            .map_or(Ok(()), |range| Err(segment.refusal(&range)))
     }
 
     /// Fails if records are missing between a segment and the next one. They can include the markers of transactions.
     pub(crate) fn check_continues(&self, segment: &Arc<Segment>) -> Result<(), SegmentError> {
         self.check_end(segment)?;
-        let missing = self.holes_of(segment).pop().filter(|hole| hole.positions.is_empty());
-        missing.map_or(Ok(()), |hole| Err(segment.refusal(&hole)))
+        let missing = self.corrupt_ranges_of(segment).pop().filter(|range| range.positions.is_empty());
+        missing.map_or(Ok(()), |range| Err(segment.refusal(&range)))
     }
 
     /// Compares the end of a segment with the next segment, once. A reader would take missing records for a gap from compaction.
@@ -190,15 +199,15 @@ impl Log {
             Err(SegmentError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(error),
         };
-        let hole = |offsets: Range<i64>| Hole {
+        let range = |offsets: Range<i64>| CorruptRange {
             missing_bytes: segment.missing_bytes(offsets.start),
             offsets,
             positions: size..size,
-            ..Hole::default()
+            ..CorruptRange::default()
         };
-        let holes = Vec::from_iter((!offsets.is_empty()).then(|| hole(offsets)));
-        segment.set_findings(Findings { holes, ..Findings::default() });
-        if !self.holes_of(segment).is_empty() {
+        let corrupt_ranges = Vec::from_iter((!offsets.is_empty()).then(|| range(offsets)));
+        segment.set_findings(Findings { corrupt_ranges, ..Findings::default() });
+        if !self.corrupt_ranges_of(segment).is_empty() {
             self.context.suspects.add(self, segment);
         }
         Ok(())
@@ -221,7 +230,7 @@ impl Log {
         }
     }
 
-    /// Asks for a check of the segments that had holes before the start, or that follow missing segments.
+    /// Asks for a check of the segments that had corrupt ranges before the start, or that follow missing segments.
     pub(super) fn suspect_marked(&self, entries: &[DirEntry]) {
         let marked = entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::DAMAGED));
         for offset in marked {
@@ -231,8 +240,8 @@ impl Log {
             }
             self.suspect(offset);
         }
-        if let Some(hole) = self.missing_start() {
-            self.suspect(hole.offsets.end);
+        if let Some(range) = self.missing_start() {
+            self.suspect(range.offsets.end);
         }
     }
 

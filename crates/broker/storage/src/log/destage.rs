@@ -13,7 +13,7 @@ use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
 use crate::files::leader_epochs::EpochStart;
 use crate::files::names;
-use crate::log_dir::Pace;
+use crate::log_dir::WriteThrottle;
 use crate::segment::Segment;
 use crate::tail::TailBatch;
 
@@ -51,7 +51,7 @@ pub(super) struct DestageState {
     /// Offsets of the last two producer snapshots that do not belong to a segment.
     pub(super) kept_snapshots: [Option<i64>; 2],
     /// Rises whenever the segments lose their last batches: in a truncation, and also after a failed flush.
-    pub(super) segment_cuts: u64,
+    pub(super) segment_truncations: u64,
 }
 
 /// Extends the file of a growing segment if it is too small for the next `bytes`. Reserves space for later writes, too: the blocks of the file
@@ -80,25 +80,25 @@ pub(super) fn extend(
 
 impl Log {
     /// Writes all acknowledged batches to the segments.
-    pub(crate) fn destage(&self, pace: &mut Pace) -> Result<(), StorageError> {
+    pub(crate) fn destage(&self, throttle: &mut WriteThrottle) -> Result<(), StorageError> {
         let mut state = self.destage.lock();
         self.backlog.destage.set(false);
         while !self.is_deleted() {
             self.rewind_if_necessary(&mut state)?;
             let limit = self.acknowledged_end();
-            let piece_bytes = self.context.piece_bytes(pace).map(|bytes| bytes.min(DESTAGE_BYTES));
-            let run = self.tail.read().next_to_destage(limit, piece_bytes.unwrap_or(DESTAGE_BYTES));
+            let chunk_bytes = self.context.chunk_bytes(throttle).map(|bytes| bytes.min(DESTAGE_BYTES));
+            let run = self.tail.read().next_to_destage(limit, chunk_bytes.unwrap_or(DESTAGE_BYTES));
             if run.is_empty() {
                 self.backlog.clear_ready();
                 return Ok(());
             }
             let segment = self.begin_write(&mut state, &run[0])?;
             let size = self.destage_run(&mut state, &segment, &run)?;
-            // Otherwise the checkpoint would send all pieces to the disk at once. A small rest can wait for it.
-            if piece_bytes.is_some_and(|bytes| size >= bytes / 2) {
+            // Otherwise the checkpoint would send all chunks to the disk at once. A small rest can wait for it.
+            if chunk_bytes.is_some_and(|bytes| size >= bytes / 2) {
                 sync_segment(&mut state, &segment)?;
             }
-            self.context.pause_after_write(pace, size);
+            self.context.pause_after_write(throttle, size);
         }
         Ok(())
     }

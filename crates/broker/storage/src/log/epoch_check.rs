@@ -13,7 +13,7 @@ const CHECKED_EPOCHS_MAX: usize = 2;
 impl Log {
     /// Rebuilds the leader epochs if the batches contradict them. All records must be in segments.
     pub(super) fn verify_epochs(&self, match_checksum: Option<bool>) -> Result<(), StorageError> {
-        let (start, end, epochs) = (self.log_start_offset(), self.log_end_offset(), self.epochs());
+        let (start, end, epochs) = (self.local_log_start_offset(), self.log_end_offset(), self.epochs());
         let count = if match_checksum == Some(true) { CHECKED_EPOCHS_MAX } else { epochs.len() };
         let checked = epochs.iter().rev().take(count).chain(epochs.first());
         let boundaries = checked.map(|epoch| epoch.start_offset).filter(|offset| *offset > start);
@@ -35,13 +35,13 @@ impl Log {
     /// # Errors
     /// A disk error.
     pub fn extend_first_epoch(&self) -> Result<(), StorageError> {
-        let start = self.log_start_offset();
+        let start = self.local_log_start_offset();
         let lacks_epoch = (1..self.log_end_offset()).contains(&start) && self.listed_epoch(start).is_none();
         if lacks_epoch
             && self.missing_start().is_none()
             && let Some(first) = self.batch_with_epoch(start)?
         {
-            self.epochs.write().extend_first(first.base_offset, self.log_start_offset());
+            self.epochs.write().extend_first(first.base_offset, self.local_log_start_offset());
         }
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Log {
     /// Returns whether the batch at an offset shows that the list is wrong. If the batch can be the wrong one, a repair decides.
     fn refutes_epochs(&self, offset: i64, match_checksum: Option<bool>) -> Result<bool, StorageError> {
         let Some(batch) = self.batch_with_epoch(offset)? else { return Ok(false) };
-        let offsets = [batch.base_offset.max(self.log_start_offset()), batch.last_offset()];
+        let offsets = [batch.base_offset.max(self.local_log_start_offset()), batch.last_offset()];
         let [first, last] = offsets.map(|offset| self.listed_epoch(offset));
         if first.is_none() || first != last {
             return Ok(true);
@@ -83,14 +83,14 @@ impl Log {
         Ok(is_refuted)
     }
 
-    /// Lists the epochs of the `batches` that other replicas have sent for a hole, which ends at `end_offset`.
+    /// Lists the epochs of the `batches` that other replicas have sent for a corrupt range, which ends at `end_offset`.
     pub(super) fn adopt_epochs(
         &self,
         batches: &[EpochStart],
         end_offset: i64,
         truncation_count: u64,
     ) -> Result<(), CleanError> {
-        let start = self.log_start_offset();
+        let start = self.local_log_start_offset();
         if batches.iter().all(|batch| self.listed_epoch(batch.start_offset.max(start)) == Some(batch.epoch)) {
             return Ok(());
         }
@@ -109,7 +109,7 @@ impl Log {
         let stored = batch.partition_leader_epoch;
         let listed = self.listed_epoch(batch.last_offset()).filter(|listed| *listed != stored);
         let epoch = || listed.or_else(|| self.higher_epoch_around(batch)).unwrap_or(stored);
-        (batch.last_offset() >= self.log_start_offset()).then(epoch)
+        (batch.last_offset() >= self.local_log_start_offset()).then(epoch)
     }
 
     /// Returns the epoch before and after a batch, if it is the same and above the batch's own. Epochs never fall, but a follower that
@@ -128,7 +128,7 @@ impl Log {
             segment.add_epochs(&mut epochs, &self.epochs())?;
             segment.release_file();
         }
-        epochs.truncate_from_start(self.log_start_offset());
+        epochs.truncate_from_start(self.local_log_start_offset());
         let stored = leader_epochs::store(&*self.partition_dir.disk, &path, &epochs);
         *self.epochs.write() = epochs;
         // On a full disk, the next flush or the next start does this again.

@@ -7,7 +7,7 @@ use protocol::records::{BatchError, BatchHeader, Batches, ErasedRecords};
 use thiserror::Error;
 
 use super::read::{Load, RUN_BYTES};
-use super::{INFLATED_BYTES_MAX, Log, ReadLimit, ReadRequest, SliceData};
+use super::{DECOMPRESSED_BYTES_MAX, Log, ReadLimit, ReadRequest, SliceData};
 use crate::cleaner::{CleanError, Output};
 use crate::files::{names, remove_if_there};
 use crate::segment::{Segment, check_within};
@@ -19,7 +19,7 @@ pub enum ErasureError {
     /// A later attempt will succeed by itself.
     #[error("the log is busy with compaction, a repair, a truncation or a move. The erasure follows")]
     Busy,
-    /// The segment has a hole, or is a suspect now.
+    /// The segment has a corrupt range, or is a suspect now.
     #[error("a segment is damaged. The erasure follows its repair, which `yeoul scrub --status` shows")]
     Damaged,
     /// The new segment does not fit.
@@ -63,7 +63,7 @@ impl Log {
     }
 
     fn erase_stored(&self, erased: &ErasedRecords, batch: &[u8]) -> Result<Option<Bytes>, BatchError> {
-        erased.erase_with_epoch(batch, *INFLATED_BYTES_MAX, |header| self.true_epoch(header))
+        erased.erase_with_epoch(batch, *DECOMPRESSED_BYTES_MAX, |header| self.true_epoch(header))
     }
 
     /// Filters batches from the tier or another replica, or for them. Can drop an incomplete one at the end. A caller that stores them
@@ -73,7 +73,7 @@ impl Log {
     /// A header is damaged, or a batch that can have an erased record is unreadable.
     pub fn without_erased(&self, records: Bytes) -> Result<Bytes, BatchError> {
         let Some(topic) = self.erased() else { return Ok(records) };
-        let erase = |batch: &[u8]| topic.partitions[&self.id.partition].erase(batch, *INFLATED_BYTES_MAX);
+        let erase = |batch: &[u8]| topic.partitions[&self.id.partition].erase(batch, *DECOMPRESSED_BYTES_MAX);
         let batches: Vec<_> = remaining(&records, erase).collect::<Result<_, _>>()?;
         let is_unchanged = batches.iter().all(|batch| records.as_ptr_range().contains(&batch.as_ptr()));
         Ok(if is_unchanged { records } else { batches.concat().into() })
@@ -175,7 +175,7 @@ impl Log {
         erased: &ErasedRecords,
         truncation_count: u64,
     ) -> Result<(), CleanError> {
-        self.check_no_holes(original)?;
+        self.check_not_corrupt(original)?;
         self.close_segment(dir, original)?;
         let aborted = original.aborted()?;
         let mut output = self.begin_rewrite(dir, original.base_offset(), original.size())?;
@@ -185,7 +185,7 @@ impl Log {
             Some(entries) => entries.into_iter().for_each(|entry| new.append_aborted(entry)),
             None => new.doubt_index(),
         }
-        let installed = written.and_then(|()| self.check_no_holes(original)).and_then(|()| {
+        let installed = written.and_then(|()| self.check_not_corrupt(original)).and_then(|()| {
             let mut state = self.destage.lock();
             self.check_current(truncation_count)?;
             let place = self.position_of(std::slice::from_ref(original)).ok_or(CleanError::Canceled)?;
@@ -205,16 +205,16 @@ impl Log {
         installed.and_then(|()| Ok(self.remove_leftovers()?))
     }
 
-    /// A new segment would turn a hole into a gap, which no repair fills.
-    fn check_no_holes(&self, segment: &Arc<Segment>) -> Result<(), CleanError> {
+    /// A new segment would turn a corrupt range into a gap, which no repair fills.
+    fn check_not_corrupt(&self, segment: &Arc<Segment>) -> Result<(), CleanError> {
         self.check_continues(segment)?;
-        self.holes_of(segment).first().map_or(Ok(()), |hole| Err(segment.refusal(hole).into()))
+        self.corrupt_ranges_of(segment).first().map_or(Ok(()), |range| Err(segment.refusal(range).into()))
     }
 
     fn copy_without(&self, original: &Segment, erased: &ErasedRecords, output: &mut Output) -> Result<(), CleanError> {
-        let pace = |_| if self.is_closed() { Err(CleanError::Canceled) } else { Ok(()) };
+        let on_progress = |_| if self.is_closed() { Err(CleanError::Canceled) } else { Ok(()) };
         let mut offsets = original.base_offset()..self.end_of(original);
-        self.for_each_outside_holes(original, &original.findings().unwrap_or_default(), |header, batch| {
+        self.for_each_intact_batch(original, &original.findings().unwrap_or_default(), |header, batch| {
             // The checksum does not cover the offsets.
             let filtered = check_within(header, offsets.clone()).and_then(|()| {
                 let rest = self.erase_stored(erased, batch)?;
@@ -222,7 +222,7 @@ impl Log {
             });
             let (header, rest) = filtered.map_err(|fault| self.damage_at(offsets.start.min(offsets.end - 1), fault))?;
             offsets.start = header.next_offset();
-            output.push(&header, rest.as_deref().unwrap_or(batch), &pace)
+            output.push(&header, rest.as_deref().unwrap_or(batch), &on_progress)
         })?;
         output.finish()
     }

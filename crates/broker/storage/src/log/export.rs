@@ -22,7 +22,7 @@ pub enum ExportError {
     Changed,
     /// The rebuild is queued.
     #[error("the upload waits for the rebuild of a transaction index. If this lasts, run `yeoul scrub`")]
-    Unproven,
+    Unverified,
     /// A damaged segment is a suspect now.
     #[error("cannot read the local records: {0}. The upload follows their repair, which `yeoul scrub --status` shows")]
     Storage(#[from] StorageError),
@@ -103,17 +103,17 @@ impl Export {
     /// # Errors
     /// See [`ExportError`].
     pub fn aborted(&self) -> Result<Vec<AbortedTransaction>, ExportError> {
-        // Each attempt would otherwise upload the batches before a known hole again.
-        for hole in self.log.holes().into_iter().filter(|hole| hole.start < self.offsets.end) {
-            self.log.check_whole(hole.start.max(self.offsets.start)).map_err(StorageError::from)?;
+        // Each attempt would otherwise upload the batches before a known corrupt range again.
+        for range in self.log.corrupt_ranges().into_iter().filter(|range| range.start < self.offsets.end) {
+            self.log.check_whole(range.start.max(self.offsets.start)).map_err(StorageError::from)?;
         }
         // The last stable offset hides a transaction below the local start.
         let is_stable = || {
             self.offsets.end <= self.log.last_stable_offset() && !self.log.offsets.has_unstable_below(self.offsets.end)
         };
         let was_stable = is_stable();
-        let aborted = self.checked(self.log.proven_aborted(self.offsets.start, self.offsets.end))?;
-        if was_stable && is_stable() { aborted.ok_or(ExportError::Unproven) } else { Err(ExportError::Changed) }
+        let aborted = self.checked(self.log.verified_aborted(self.offsets.start, self.offsets.end))?;
+        if was_stable && is_stable() { aborted.ok_or(ExportError::Unverified) } else { Err(ExportError::Changed) }
     }
 
     /// Returns about 1 MiB of verified batches without erased records, or `None` at the end.
@@ -144,7 +144,7 @@ impl Export {
     fn checked<T>(&self, result: Result<T, StorageError>) -> Result<T, ExportError> {
         let Export { log, offsets, .. } = self;
         let leads = log.writer.lock().leadership.led_epoch() == Some(self.leader_epoch) && !log.is_deleted();
-        let has_records = log.log_start_offset() <= offsets.start && offsets.end <= log.high_watermark();
+        let has_records = log.local_log_start_offset() <= offsets.start && offsets.end <= log.high_watermark();
         if leads && has_records { Ok(result?) } else { Err(ExportError::Changed) }
     }
 
@@ -164,7 +164,7 @@ impl Export {
         // DeleteRecords can cut inside a batch, and the empty batch of an accepted loss replaces several batches.
         let may_be_cut = self.next_offset == self.offsets.start
             && header.last_offset() >= self.next_offset
-            && (self.next_offset == self.log.log_start_offset() || header.records_count == 0);
+            && (self.next_offset == self.log.local_log_start_offset() || header.records_count == 0);
         check_within(&header, if may_be_cut { 0 } else { self.next_offset }..self.offsets.end)?;
         // A replica discards its log if its list has another epoch for the tier's last record.
         if let Some(epoch) = self.log.listed_epoch(header.last_offset())

@@ -8,7 +8,7 @@ use protocol::records::{BatchError, BatchHeader, Batches, OFFSET_MAX, verify};
 use super::gaps::BOUNDARY_OFFSETS;
 use super::leadership::Role;
 use super::validate::CheckedBatch;
-use super::{Log, Position};
+use super::{Log, PendingAppend};
 use crate::AppendError;
 
 impl Log {
@@ -28,7 +28,7 @@ impl Log {
     /// - `Invalid`: a batch is damaged, or its offsets do not follow the end of the log.
     /// - `LargerThanJournal`: the first batch alone is too large.
     /// - `Storage`: as for [`append`](Log::append).
-    pub fn append_fetched(self: &Arc<Self>, records: Bytes, leader_epoch: i32) -> Result<Position, AppendError> {
+    pub fn append_fetched(self: &Arc<Self>, records: Bytes, leader_epoch: i32) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
         self.check_usable()?;
@@ -48,7 +48,7 @@ impl Log {
 
     /// Returns whether the log has no batches, not even below the log start offset.
     pub(super) fn is_empty(&self) -> bool {
-        self.log_start_offset() == self.log_end_offset() && self.size_bytes() == 0
+        self.local_log_start_offset() == self.log_end_offset() && self.size_bytes() == 0
     }
 }
 

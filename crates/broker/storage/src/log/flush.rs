@@ -10,15 +10,15 @@ use super::space_ahead::Growth;
 use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
 use crate::files::{leader_epochs, names, partition_metadata};
-use crate::log_dir::Pace;
+use crate::log_dir::WriteThrottle;
 use crate::segment::Segment;
 
 impl Log {
     /// Writes all records to the segments that are acknowledged now, and flushes them. The journal can release them after that.
-    pub(crate) fn flush_acknowledged(&self, pace: &Mutex<&mut Pace>) -> Result<(), StorageError> {
+    pub(crate) fn flush_acknowledged(&self, throttle: &Mutex<&mut WriteThrottle>) -> Result<(), StorageError> {
         let end = self.acknowledged_end();
         loop {
-            self.destage(&mut pace.lock())?;
+            self.destage(&mut throttle.lock())?;
             self.flush()?;
             self.context.journal.note_checkpoint_step();
             // Before the flush, a segment writer whose own flush failed can have removed some of these records from the segments.
@@ -37,10 +37,10 @@ impl Log {
         self.checkpoint_producers()?;
         let mut state = self.destage.lock();
         while !self.is_deleted() {
-            let segment_cuts = state.segment_cuts;
+            let segment_truncations = state.segment_truncations;
             let recovery_point = self.flush_segments(&mut state)?;
             // The kernel reports a lost write only once, perhaps to a thread that has flushed while the lock was released.
-            if state.segment_cuts == segment_cuts && !state.must_rewind {
+            if state.segment_truncations == segment_truncations && !state.must_rewind {
                 self.advance_recovery_point(&mut state, recovery_point)?;
                 break;
             }
@@ -133,8 +133,8 @@ impl Log {
         let ahead_bytes_max = self.context.space_limits.segment_ahead_bytes;
         if let Some(ahead_bytes) = growth.shrunk_ahead_bytes(reserved_bytes, ahead_bytes_max) {
             let end = active.size() + ahead_bytes;
-            let cut = active.log_file()?.set_len(end);
-            cut.map_err(|source| StorageError::io(&active.path(names::LOG), source))?;
+            let truncated = active.log_file()?.set_len(end);
+            truncated.map_err(|source| StorageError::io(&active.path(names::LOG), source))?;
             state.allocated_end = end;
         }
         Ok(())
@@ -186,7 +186,7 @@ impl Log {
     /// Replaces the leader epoch file if it is outdated. It is on disk when this returns.
     pub(super) fn flush_epochs(&self, state: &mut DestageState) -> Result<(), StorageError> {
         let mut epochs = self.epochs.read().clone();
-        let has_committed_record = self.status.has_role() && self.high_watermark() > self.log_start_offset();
+        let has_committed_record = self.status.has_role() && self.high_watermark() > self.local_log_start_offset();
         if !has_committed_record {
             epochs = epochs.with_last_deleted();
         }

@@ -7,13 +7,13 @@ use crate::files::remove_if_there;
 use crate::journal::Lsn;
 
 impl Log {
-    /// Removes all records and leader epochs. Only a seed keeps producers. `lsn` is the journal entry of the restart.
-    pub(super) fn restart_to(&self, writer: &mut Writer, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
-        self.end_positions();
+    /// Removes all records and leader epochs. Only a base snapshot keeps producers. `lsn` is the journal entry of the truncation.
+    pub(super) fn apply_full_truncation(&self, writer: &mut Writer, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
+        self.fail_pending_appends();
         {
             let mut state = self.destage.lock();
             state.finished = false;
-            state.segment_cuts += 1;
+            state.segment_truncations += 1;
             self.status.use_journal_until(lsn);
             self.segments.count_replacement();
             self.truncate_snapshots(&mut state, -1)?;
@@ -24,14 +24,14 @@ impl Log {
             state.unsynced.clear();
             (state.allocated_end, state.stored_epochs) = (0, None);
             *self.epochs.write() = LeaderEpochs::default();
-            let cost = self.tail.write().restart_at(offset);
+            let cost = self.tail.write().truncate_fully_and_start_at(offset);
             self.context.budget.give_back(cost);
-            self.offsets.restart_at(&state, offset);
+            self.offsets.truncate_fully_and_start_at(&state, offset);
         }
-        self.moving.note_restart();
+        self.moving.note_full_truncation();
         self.aborted.truncate(0);
         writer.snapshots.clear();
-        self.set_producers(writer, self.seeded_producers(offset)?);
+        self.set_producers(writer, self.restore_base_snapshot(offset)?);
         writer.active = self.active_facts(writer.active.jitter_seed);
         writer.routing.truncate(offset);
         Ok(())

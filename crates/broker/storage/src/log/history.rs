@@ -52,17 +52,17 @@ impl Log {
 
     /// Returns a committed offset from which the log has all records.
     pub fn history_end(&self) -> i64 {
-        self.epochs().first().map_or(0, |first| first.start_offset).max(self.log_start_offset())
+        self.epochs().first().map_or(0, |first| first.start_offset).max(self.local_log_start_offset())
     }
 
-    /// Stores another replica's [seed](Log::seed_at) of committed records, and adds it to the producers. Blocks on disk I/O.
+    /// Stores another replica's [base producer snapshot](Log::base_snapshot_at) of committed records, and adds it to the producers. Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error, or `Closed` after a deletion.
-    pub fn store_history(&self, seed: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        self.store_producers(&self.dir().join(NAME), seed.clone())?;
+    pub fn store_history(&self, snapshot: Vec<ProducerEntry>) -> Result<(), StorageError> {
+        self.store_producers(&self.dir().join(NAME), snapshot.clone())?;
         let mut writer = self.writer.lock();
-        writer.producers.add_history(&sequences_below(seed, self.log_end_offset()));
+        writer.producers.add_history(&sequences_below(snapshot, self.log_end_offset()));
         writer.expects_retries = true;
         self.partition_dir.lacks_history.store(false, Ordering::Release);
         Ok(())
@@ -87,7 +87,7 @@ impl Log {
         if history.is_empty() {
             return Ok(remove_if_there(disk, &path).map(drop)?);
         }
-        Ok(store_whole(disk, &path, &producer_snapshot::encode(history, self.partition_dir.snapshot_stamp()))?)
+        Ok(store_whole(disk, &path, &producer_snapshot::encode(history, self.partition_dir.snapshot_fingerprint()))?)
     }
 
     /// Leaves a snapshot at the next log start, and returns whether the earlier segments may go. They stay while their producers do not fit

@@ -65,7 +65,7 @@ impl Log {
         while let Some(end) = earlier.unread_end(retry) {
             // Compaction can leave a step without batches, so `end` alone would not advance.
             let end = end.min(start);
-            start = (end - step).max(self.log_start_offset());
+            start = (end - step).max(self.local_log_start_offset());
             match self.headers_in(start..end, &mut budget)?.filter(|_| start < end) {
                 Some(headers) => headers.iter().rev().for_each(|header| earlier.add(header, retry)),
                 None => earlier.give_up(),

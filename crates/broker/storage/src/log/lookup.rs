@@ -2,7 +2,7 @@
 
 use protocol::records::{BatchHeader, NO_TIMESTAMP, records};
 
-use super::config::INFLATED_BYTES_MAX;
+use super::config::DECOMPRESSED_BYTES_MAX;
 use super::{Log, OffsetSpec, TimestampOffset};
 use crate::tail::TailBatch;
 use crate::{ReadError, StorageError};
@@ -32,7 +32,7 @@ impl Log {
 
     /// Returns the log start offset with the epoch of its record.
     fn earliest(&self) -> TimestampOffset {
-        self.with_epoch(TimestampOffset { timestamp: -1, offset: self.log_start_offset(), leader_epoch: -1 })
+        self.with_epoch(TimestampOffset { timestamp: -1, offset: self.local_log_start_offset(), leader_epoch: -1 })
     }
 
     fn first_at_or_after(&self, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
@@ -43,9 +43,9 @@ impl Log {
     /// deleted.
     fn with_start<T>(&self, search: impl Fn(i64) -> Result<T, StorageError>) -> Result<T, StorageError> {
         loop {
-            let start = self.log_start_offset();
+            let start = self.local_log_start_offset();
             let found = search(start);
-            if start == self.log_start_offset() {
+            if start == self.local_log_start_offset() {
                 return found;
             }
         }
@@ -58,7 +58,7 @@ impl Log {
             if segment.is_older_than(timestamp, from).inspect_err(|error| self.suspect_after(error, &segment))? {
                 continue;
             }
-            let found = segment.find_timestamp(timestamp, from, segment.size(), *INFLATED_BYTES_MAX);
+            let found = segment.find_timestamp(timestamp, from, segment.size(), *DECOMPRESSED_BYTES_MAX);
             if let Some(found) = found.inspect_err(|error| self.suspect_after(error, &segment))? {
                 let (timestamp, offset, leader_epoch) = (found.timestamp, found.offset, found.leader_epoch);
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
@@ -109,7 +109,7 @@ fn find_in(
     wanted: impl Fn(&TimestampOffset) -> bool,
 ) -> Result<Option<TimestampOffset>, StorageError> {
     let corrupt = |error: protocol::records::BatchError| StorageError::Failing(error.to_string().into());
-    let records = records(&batch.bytes, *INFLATED_BYTES_MAX).map_err(corrupt)?;
+    let records = records(&batch.bytes, *DECOMPRESSED_BYTES_MAX).map_err(corrupt)?;
     let leader_epoch = records.header().partition_leader_epoch;
     for record in records {
         let record = record.map_err(corrupt)?;

@@ -61,7 +61,7 @@ use host::threads::{Mutex, RwLock};
 
 pub use age::{NextMessage, timestamp_at};
 pub(crate) use compaction::Inactive;
-pub use config::INFLATED_BYTES_MAX;
+pub use config::DECOMPRESSED_BYTES_MAX;
 pub use config::LogConfig;
 pub use corrupt_ranges::Scan;
 use counts::Counts;
@@ -70,8 +70,8 @@ pub use erasure::ErasureError;
 pub use export::{Export, ExportError, Exported, SegmentPart};
 pub use leadership::LeadershipError;
 pub(crate) use open::{LogFiles, LogRecovery};
-pub use patch::Offer;
-pub use pending_append::Position;
+pub use patch::RepairResponse;
+pub use pending_append::PendingAppend;
 pub use repair::{AcceptedLoss, Applied, Repair};
 pub(crate) use replay::{Conflict, Replay};
 pub use request::{AppendInfo, Appended, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
@@ -174,8 +174,8 @@ impl Log {
         &self.partition_dir.path
     }
 
-    /// Returns the first offset that can be read.
-    pub fn log_start_offset(&self) -> i64 {
+    /// Returns the first offset that can be read from this log. The tier can have earlier records of the partition.
+    pub fn local_log_start_offset(&self) -> i64 {
         self.offsets.log_start()
     }
 
@@ -219,7 +219,7 @@ impl Log {
         let end = self.high_watermark();
         if !self.offsets.note_announced(end) {
             if end < self.acknowledged_end() {
-                // The replica waits for this flush, and followers wait for unshared records.
+                // The replica waits for this flush, and followers wait for records that are not fetchable yet.
                 self.queue_watchers();
             }
             return;
@@ -361,10 +361,10 @@ impl Log {
         self.watch_up_to(ReadLimit::HighWatermark, callback)
     }
 
-    /// Like [`watch`](Log::watch), for a reader with this limit. Each [shared](Log::share_unflushed) append calls the callbacks of
+    /// Like [`watch`](Log::watch), for a reader with this limit. Each append that is [fetchable early](Log::set_unflushed_fetchable) calls the callbacks of
     /// followers too, on its own thread.
     pub fn watch_up_to(self: &Arc<Self>, up_to: ReadLimit, callback: Arc<dyn Fn() + Send + Sync>) -> Watch {
-        Watch { id: self.watchers.add(up_to == ReadLimit::Shared, callback), log: self.clone() }
+        Watch { id: self.watchers.add(up_to == ReadLimit::Follower, callback), log: self.clone() }
     }
 
     fn check_usable(&self) -> Result<(), StorageError> {
@@ -389,7 +389,7 @@ impl Log {
         }
         if self.status.is_broken() {
             let journal = &self.context.journal;
-            let failure = journal.failure().or_else(|| journal.shortage());
+            let failure = journal.failure().or_else(|| journal.disk_full_error());
             return Err(failure.unwrap_or(StorageError::Failing("appends were lost".into())));
         }
         Ok(())
@@ -496,6 +496,6 @@ impl Owner for Log {
 
 impl std::fmt::Debug for Log {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Log({} {}..{})", self.id, self.log_start_offset(), self.log_end_offset())
+        write!(f, "Log({} {}..{})", self.id, self.local_log_start_offset(), self.log_end_offset())
     }
 }

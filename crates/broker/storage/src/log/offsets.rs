@@ -15,19 +15,19 @@ const NO_TRANSACTION: i64 = i64::MAX;
 /// Value of `truncating_to` if no truncation has begun.
 const NO_TRUNCATION: i64 = i64::MAX;
 /// Value of `truncating_to` if the truncation removes all records.
-const RESTART: i64 = -1;
+const FULL_TRUNCATION: i64 = -1;
 
 /// How far the records of a log have come. All ends are exclusive, and any thread reads them without a lock. The log end offset belongs to
 /// the tail, because it changes together with the batches.
 ///
 /// ```text
-/// recovery point <= flushed end <= destaged end <= acknowledged end <= shared end <= log end offset
+/// recovery point <= flushed end <= destaged end <= acknowledged end <= fetchable end <= log end offset
 ///                   flushed end <= durable end                                    <= log end offset
 ///
 /// last stable offset <= high watermark = min(acknowledged end, replicated end)
 /// ```
 ///
-/// The first three offsets change only under the log's `destage` lock, and only the shared end falls without it.
+/// The first three offsets change only under the log's `destage` lock, and only the fetchable end falls without it.
 /// A method that needs the lock takes its state as proof, and [asserts](LogOffsets::assert_order) the order.
 /// Without the lock, two reads can contradict the order, because the offsets change one after the other.
 /// A segment writer raises the acknowledged end last, just before it releases the lock.
@@ -48,7 +48,7 @@ pub(super) struct LogOffsets {
     durable_end: AtomicI64,
     acknowledged_end: AtomicI64,
     /// The end of the last append that followers could read before its flush.
-    shared_end: AtomicI64,
+    fetchable_end: AtomicI64,
     /// The in-sync replicas have stored all records below this offset, as far as this replica knows.
     replicated_end: AtomicI64,
     /// The last high watermark that the watchers know or will soon know.
@@ -68,7 +68,7 @@ impl LogOffsets {
             destaged_end: end.into(),
             durable_end: end.into(),
             acknowledged_end: end.into(),
-            shared_end: 0.into(),
+            fetchable_end: 0.into(),
             replicated_end: NO_REPLICAS.into(),
             announced_end: end.into(),
             first_unstable: NO_TRANSACTION.into(),
@@ -108,13 +108,13 @@ impl LogOffsets {
     }
 
     /// Returns the end of the records that followers can read.
-    pub(super) fn shared_end(&self) -> i64 {
-        self.shared_end.load(Ordering::Acquire).max(self.acknowledged_end())
+    pub(super) fn fetchable_end(&self) -> i64 {
+        self.fetchable_end.load(Ordering::Acquire).max(self.acknowledged_end())
     }
 
     /// Returns the former value.
-    pub(super) fn replace_shared_end(&self, _writer: &Writer, end: i64) -> i64 {
-        self.shared_end.swap(end, Ordering::AcqRel)
+    pub(super) fn replace_fetchable_end(&self, _writer: &Writer, end: i64) -> i64 {
+        self.fetchable_end.swap(end, Ordering::AcqRel)
     }
 
     pub(super) fn has_replicas(&self) -> bool {
@@ -235,7 +235,7 @@ impl LogOffsets {
 
 /// Truncations.
 impl LogOffsets {
-    /// Locks the past truncations. No end except the destaged and the shared end falls while this lock is held.
+    /// Locks the past truncations. No end except the destaged and the fetchable end falls while this lock is held.
     pub(super) fn truncations(&self) -> MutexGuard<'_, Truncations> {
         self.truncations.lock()
     }
@@ -246,28 +246,28 @@ impl LogOffsets {
     }
 
     /// Begins a truncation that removes all records.
-    pub(super) fn begin_restart(&self) {
-        self.begin_truncation(RESTART);
+    pub(super) fn begin_full_truncation(&self) {
+        self.begin_truncation(FULL_TRUNCATION);
     }
 
     pub(super) fn end_truncation(&self) {
         self.truncating_to.store(NO_TRUNCATION, Ordering::Release);
     }
 
-    /// Returns the new end if a truncation is running or has failed. It is negative for a restart.
+    /// Returns the new end if a truncation is running or has failed. It is negative for a full truncation.
     pub(super) fn truncating_to(&self) -> Option<i64> {
         Some(self.truncating_to.load(Ordering::Acquire)).filter(|end| *end != NO_TRUNCATION)
     }
 
-    pub(super) fn is_restarting(&self) -> bool {
-        self.truncating_to() == Some(RESTART)
+    pub(super) fn is_truncating_fully(&self) -> bool {
+        self.truncating_to() == Some(FULL_TRUNCATION)
     }
 
     /// Lowers all ends that are above `end`.
     pub(super) fn truncate(&self, destage: &DestageState, end: i64) {
         let truncations = self.truncations();
         for offset in [
-            &self.shared_end,
+            &self.fetchable_end,
             &self.acknowledged_end,
             &self.announced_end,
             &self.flushed_end,
@@ -283,11 +283,11 @@ impl LogOffsets {
     }
 
     /// Moves the log start offset and all ends to `start`, which can be higher or lower.
-    pub(super) fn restart_at(&self, destage: &DestageState, start: i64) {
+    pub(super) fn truncate_fully_and_start_at(&self, destage: &DestageState, start: i64) {
         let _truncations = self.truncations();
         for offset in [
             &self.log_start,
-            &self.shared_end,
+            &self.fetchable_end,
             &self.acknowledged_end,
             &self.announced_end,
             &self.destaged_end,
@@ -409,11 +409,11 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_moves_all_offsets_up_or_down() {
+    fn a_full_truncation_moves_all_offsets_up_or_down() {
         for start in [1, 20] {
             let offsets = LogOffsets::new(3, 4, 10);
             offsets.set_replicated_end(Some(8));
-            offsets.restart_at(&DestageState::default(), start);
+            offsets.truncate_fully_and_start_at(&DestageState::default(), start);
             assert_eq!((offsets.log_start(), ends(&offsets), offsets.high_watermark()), (start, [start; 5], start));
         }
     }

@@ -115,14 +115,15 @@ impl LogFiles {
         trusts_batches && self.entries.iter().all(|entry| entry.name != leader_epochs::NAME)
     }
 
-    /// Returns the proofs of segments that Apache Kafka has deleted, the transaction indexes that a crash has left incomplete,
-    /// and the seeds that the journal no longer needs.
+    /// Returns the index checksums of segments that Apache Kafka has deleted, the transaction indexes that a crash has left incomplete,
+    /// and the base snapshots that the journal no longer needs.
     fn leftovers(&self) -> impl Iterator<Item = PathBuf> {
         let bases = self.segments();
         let is_orphan = move |base| bases.binary_search_by_key(&base, |(base, _)| *base).is_err();
         let is_leftover = move |name: &str| {
-            names::offset_in(name, names::TRANSACTION_PROOF).is_some_and(&is_orphan)
-                || names::offset_in(name, names::PRODUCER_SEED).is_some_and(|at| Some(at) != self.replay.restarted_at)
+            names::offset_in(name, names::INDEX_CHECKSUM).is_some_and(&is_orphan)
+                || names::offset_in(name, names::BASE_PRODUCER_SNAPSHOT)
+                    .is_some_and(|at| Some(at) != self.replay.fully_truncated_at)
                 || (name.contains(names::TRANSACTION_INDEX) && name.ends_with(names::TEMPORARY))
         };
         self.entries.iter().filter(move |entry| is_leftover(&entry.name)).map(|entry| self.dir.join(&entry.name))
@@ -463,7 +464,7 @@ impl Log {
             log.flush_recovered(&files.replay)?;
         }
         log.replay(files.replay, files.recovery_point, &mut recovery)?;
-        if !files.clean && (!log.is_flushed() || log.log_start_offset() > files_start) {
+        if !files.clean && (!log.is_flushed() || log.local_log_start_offset() > files_start) {
             log.mark_dirty();
         }
         log.suspect_marked(&files.entries);

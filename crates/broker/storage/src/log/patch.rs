@@ -1,4 +1,4 @@
-//! Collects the batches of other replicas for a hole, and the offsets that no replica has (pure).
+//! Collects the batches of other replicas for a corrupt range, and the offsets that no replica has (pure).
 
 use std::ops::Range;
 
@@ -10,45 +10,45 @@ use protocol::records::{
 };
 
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
-use crate::segment::Hole;
+use crate::segment::CorruptRange;
 use crate::{AbortedTransaction, ProducerEntry};
 
 /// What a replica has at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Offer {
+pub enum RepairResponse {
     /// Whole batches, from the first one that ends at or after the offset.
     Batches(Bytes),
     /// The replica has no records from the offset up to this one: they are deleted, or not copied yet.
     LacksBelow(i64),
-    /// The replica has a hole from the offset up to this one.
+    /// The replica has a corrupt range from the offset up to this one.
     DamagedBelow(i64),
 }
 
-/// The replacement of a hole.
+/// The replacement of a corrupt range.
 pub(super) struct Patch {
-    pub(super) hole: Hole,
+    pub(super) range: CorruptRange,
     /// The offsets that are neither found nor lost yet.
     pub(super) wanted: Range<i64>,
     /// In the order of their offsets.
     pub(super) batches: Vec<(BatchHeader, Bytes)>,
     pub(super) lost: Vec<Range<i64>>,
-    /// Whether the patch has the hole's intact batch, and no replica has confirmed its leader epoch.
+    /// Whether the patch has the corrupt range's intact batch, and no replica has confirmed its leader epoch.
     is_doubted: bool,
 }
 
 impl Patch {
-    pub(super) fn new(hole: Hole, log_start: i64) -> Patch {
-        let start = hole.intact.as_ref().map_or(hole.offsets.start, |(own, _)| own.last_offset());
-        let wanted = start.max(log_start)..hole.offsets.end;
-        let batches = Vec::from_iter(hole.intact.clone());
-        Patch { is_doubted: hole.intact.is_some(), hole, wanted, batches, lost: Vec::new() }
+    pub(super) fn new(range: CorruptRange, log_start: i64) -> Patch {
+        let start = range.intact.as_ref().map_or(range.offsets.start, |(own, _)| own.last_offset());
+        let wanted = start.max(log_start)..range.offsets.end;
+        let batches = Vec::from_iter(range.intact.clone());
+        Patch { is_doubted: range.intact.is_some(), range, wanted, batches, lost: Vec::new() }
     }
 
     /// Takes the batches that continue the patch. `belongs` says whether a batch is one of this log. Returns the offset below which the
     /// replica has no further records.
     pub(super) fn take(&mut self, records: &[u8], has_gaps: bool, belongs: impl Fn(&BatchHeader) -> bool) -> i64 {
-        if let Some((own, _)) = &self.hole.intact {
-            self.is_doubted = verified(records).next().is_none_or(|(offered, _)| offered != *own);
+        if let Some((own, _)) = &self.range.intact {
+            self.is_doubted = verified(records).next().is_none_or(|(received, _)| received != *own);
             self.wanted.start = self.wanted.end;
             return self.wanted.end;
         }
@@ -61,7 +61,7 @@ impl Patch {
                 self.wanted.start = self.wanted.end;
             }
             // The log start offset can be within a batch.
-            let first = self.batches.last().map_or(self.hole.offsets.start, |(last, _)| last.next_offset());
+            let first = self.batches.last().map_or(self.range.offsets.start, |(last, _)| last.next_offset());
             if header.base_offset < first || !self.wanted.contains(&header.last_offset()) || !belongs(&header) {
                 break;
             }
@@ -75,7 +75,7 @@ impl Patch {
 
     /// Notes that no replica has the next offsets. An intact batch is never lost.
     pub(super) fn lose_below(&mut self, offset: i64) {
-        if self.hole.intact.is_some() {
+        if self.range.intact.is_some() {
             self.wanted.start = self.wanted.end;
             return;
         }
@@ -85,7 +85,7 @@ impl Patch {
     }
 
     /// Returns the leader epoch and the offset of each batch that another replica has.
-    pub(super) fn offered_epochs(&self) -> Vec<EpochStart> {
+    pub(super) fn received_epochs(&self) -> Vec<EpochStart> {
         let headers = self.batches.iter().map(|(header, _)| header);
         let starts = headers.map(|it| EpochStart { epoch: it.partition_leader_epoch, start_offset: it.base_offset });
         starts.filter(|start| start.epoch >= 0 && !self.is_doubted).collect()
@@ -99,7 +99,7 @@ impl Patch {
         }
     }
 
-    /// Returns whether records of the hole are still wanted or lost, also if another replica has given them up first.
+    /// Returns whether records of the corrupt range are still wanted or lost, also if another replica has given them up first.
     pub(super) fn lacks_records(&self) -> bool {
         let marks_loss = |header: &BatchHeader| !header.has_producer_id() && header.base_sequence == LOST_SEQUENCE;
         !self.lost.is_empty() || !self.wanted.is_empty() || self.batches.iter().any(|(header, _)| marks_loss(header))
@@ -109,10 +109,10 @@ impl Patch {
         self.batches.iter().map(|(_, batch)| batch.len() as u64).sum()
     }
 
-    /// Returns the batches that the hole had, if they are certain: one with the same checksum and size, or all records with the same size.
+    /// Returns the batches that the corrupt range had, if they are certain: one with the same checksum and size, or all records with the same size.
     /// Another replica of a compacted log can keep a value whose tombstone this log has removed, or lack a tombstone that this log needs.
     pub(super) fn original_batches(&self) -> Option<&[(BatchHeader, Bytes)]> {
-        let Hole { offsets, positions, crc, missing_bytes, .. } = &self.hole;
+        let CorruptRange { offsets, positions, crc, missing_bytes, .. } = &self.range;
         let size_bytes = positions.end - positions.start + missing_bytes;
         let same =
             self.batches.iter().find(|(header, batch)| Some(header.crc) == *crc && batch.len() as u64 == size_bytes);
@@ -148,9 +148,9 @@ impl Patch {
     }
 
     /// Adds an empty batch if compaction has removed the last one. A log that is never compacted would take a gap at
-    /// the end of a segment for a new hole.
+    /// the end of a segment for a new corrupt range.
     pub(super) fn fill_end(&mut self, epochs: &LeaderEpochs) {
-        let offset = self.hole.offsets.end - 1;
+        let offset = self.range.offsets.end - 1;
         if self.wanted.is_empty() && self.batches.last().is_none_or(|(last, _)| last.last_offset() < offset) {
             let mut batch = BytesMut::from(without_records(1, NO_SEQUENCE));
             set_base_offset_and_epoch(&mut batch, offset, epochs.epoch_at(offset).unwrap_or(-1));

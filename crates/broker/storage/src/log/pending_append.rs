@@ -9,26 +9,26 @@ use host::threads::channel;
 use super::Log;
 use crate::StorageError;
 
-/// The log remembers the ends of this many truncations. An older position counts as lost.
+/// The log remembers the ends of this many truncations. An older pending append counts as lost.
 const TRUNCATIONS_MAX: usize = 1024;
 
-/// The end of some appended records. They are acknowledged when they are on disk, or in the page cache if the topic acknowledges records
-/// before the flush.
+/// An append whose outcome a caller can wait for. Its records are acknowledged when they are on disk, or in the
+/// page cache if the topic acknowledges records before the flush.
 #[derive(Clone)]
-pub struct Position {
+pub struct PendingAppend {
     log: Arc<Log>,
     end_offset: i64,
     /// Number of truncations of the log before the append.
     truncations: u64,
 }
 
-impl Position {
+impl PendingAppend {
     /// Returns whether the records are acknowledged or lost, or `None` if that is not known yet.
     pub fn outcome(&self) -> Option<Result<(), StorageError>> {
-        self.log.outcome_at(self)
+        self.log.outcome_of(self)
     }
 
-    /// Runs a callback with the [outcome](Position::outcome), possibly immediately. The callback must not block.
+    /// Runs a callback with the [outcome](PendingAppend::outcome), possibly immediately. The callback must not block.
     pub fn when_acknowledged(&self, callback: Box<dyn FnOnce(Result<(), StorageError>) + Send>) {
         self.log.context.announcer.add(self.clone(), callback);
     }
@@ -45,13 +45,13 @@ impl Position {
     }
 }
 
-impl fmt::Debug for Position {
+impl fmt::Debug for PendingAppend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Position({} {})", self.log.id, self.end_offset)
+        write!(f, "PendingAppend({} {})", self.log.id, self.end_offset)
     }
 }
 
-/// The truncations of a log since it was opened. Offsets are used again after a truncation, so a position belongs to one of the times
+/// The truncations of a log since it was opened. Offsets are used again after a truncation, so an append belongs to one of the times
 /// between them.
 #[derive(Default)]
 pub(super) struct Truncations {
@@ -66,14 +66,14 @@ struct Truncation {
 }
 
 impl Truncations {
-    /// Returns the truncation that ended the time of a position.
-    fn after(&self, position: &Position) -> Option<Result<(), StorageError>> {
-        let back = self.count.checked_sub(position.truncations).filter(|back| *back > 0)?;
+    /// Returns the outcome of an append if a truncation has followed it.
+    fn after(&self, pending: &PendingAppend) -> Option<Result<(), StorageError>> {
+        let back = self.count.checked_sub(pending.truncations).filter(|back| *back > 0)?;
 
         let at = usize::try_from(back).ok().and_then(|back| self.last.len().checked_sub(back));
         let truncation = at.and_then(|at| self.last.get(at));
         Some(match truncation {
-            Some(truncation) if position.end_offset <= truncation.acknowledged_end => Ok(()),
+            Some(truncation) if pending.end_offset <= truncation.acknowledged_end => Ok(()),
             Some(truncation) => Err(truncation.error.clone()),
             None => Err(StorageError::Failing("appends were lost".into())),
         })
@@ -89,10 +89,10 @@ impl Truncations {
 }
 
 impl Log {
-    /// Returns the position at the end of the log. The caller holds `writer`, or no appends can run.
-    pub(super) fn end_position(self: &Arc<Self>) -> Position {
+    /// Returns a pending append for all records up to the end of the log. The caller holds `writer`, or no appends can run.
+    pub(super) fn pending_to_end(self: &Arc<Self>) -> PendingAppend {
         let truncations = self.offsets.truncations().count;
-        Position { log: self.clone(), end_offset: self.log_end_offset(), truncations }
+        PendingAppend { log: self.clone(), end_offset: self.log_end_offset(), truncations }
     }
 
     /// Returns the number of truncations since the log was opened.
@@ -105,23 +105,23 @@ impl Log {
         self.is_truncating() || self.truncation_count() != truncation_count
     }
 
-    /// Notes that the log is about to be truncated. Positions above the acknowledged records are lost. The caller holds `writer`.
-    pub(super) fn end_positions(&self) {
+    /// Notes that the log is about to be truncated. Appends above the acknowledged records are lost. The caller holds `writer`.
+    pub(super) fn fail_pending_appends(&self) {
         let error = self.failure();
         let mut truncations = self.offsets.truncations();
         truncations.add(Truncation { acknowledged_end: self.acknowledged_end(), error });
     }
 
-    fn outcome_at(&self, position: &Position) -> Option<Result<(), StorageError>> {
+    fn outcome_of(&self, pending: &PendingAppend) -> Option<Result<(), StorageError>> {
         // Keep the lock while reading the end, so that no truncation can happen in between.
         let truncations = self.offsets.truncations();
-        if let Some(outcome) = truncations.after(position) {
+        if let Some(outcome) = truncations.after(pending) {
             return Some(outcome);
         }
         // A segment writer can still write records that the journal has dropped. Read the end last, because both writers raise it first.
         let is_dropped = self.status.is_broken() && !self.backlog.segment_write.get();
         let is_lost = is_dropped || self.is_deleted() || self.context.has_stopped();
-        if position.end_offset <= self.acknowledged_end() {
+        if pending.end_offset <= self.acknowledged_end() {
             return Some(Ok(()));
         }
         drop(truncations);

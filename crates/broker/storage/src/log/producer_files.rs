@@ -33,7 +33,7 @@ impl PendingSnapshot {
     }
 
     pub(super) fn encode(&self, partition_dir: &PartitionDir) -> Vec<u8> {
-        producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_stamp())
+        producer_snapshot::encode(self.entries.clone(), partition_dir.snapshot_fingerprint())
     }
 
     /// Writes the snapshot without a flush. If it is lost, the next start only has to read more batches.
@@ -173,7 +173,7 @@ impl Log {
 
     /// Restores the producer state at an offset from the last snapshot and the batches after it.
     pub(super) fn rebuild_producers(&self, end_offset: i64) -> Result<Producers, StorageError> {
-        let starts = || (self.first_segment_offset(), self.log_start_offset());
+        let starts = || (self.first_segment_offset(), self.local_log_start_offset());
         loop {
             let before = starts();
             let producers = self.replay_producers(end_offset);
@@ -191,7 +191,7 @@ impl Log {
         let segments = self.segments.read().clone();
         let (start, mut producers) =
             newest_snapshot(&self.partition_dir, &offsets, first..=end_offset, &segments, is_compacted)
-                .unwrap_or((first.min(self.log_start_offset()), Producers::default()));
+                .unwrap_or((first.min(self.local_log_start_offset()), Producers::default()));
         self.for_each_batch(start, end_offset, &mut |header, bytes| {
             producers.record(header, stored_marker(header, bytes));
         })?;
@@ -226,7 +226,7 @@ impl Log {
 }
 
 /// Returns the marker in a batch from a segment. A damaged marker ends its transaction without an entry for the transaction index: only an
-/// index with a proof knows the outcome. If the transaction stayed open, a later abort would hide its records.
+/// index with a valid checksum knows the outcome. If the transaction stayed open, a later abort would hide its records.
 pub(super) fn stored_marker(header: &BatchHeader, bytes: &[u8]) -> Option<EndTxn> {
     let marker = header.is_control().then(|| verify(bytes).and_then(|_| read_end_txn(bytes)))?;
     marker.unwrap_or(Some(EndTxn { committed: true, coordinator_epoch: -1 }))

@@ -48,7 +48,7 @@ impl Log {
     /// - `OffsetOutOfRange`: the offset is above the log end offset, or below the log start offset when the read ends. An offset between
     ///   the limit and the log end offset is no error: the slice is empty.
     /// - `Deleted`: the log was deleted before or during the read.
-    /// - `Storage`: a segment is unreadable, the header of the first batch is damaged, or the offset is in a [hole](Log::holes). A failed
+    /// - `Storage`: a segment is unreadable, the header of the first batch is damaged, or the offset is in a [corrupt range](Log::corrupt_ranges). A failed
     ///   disk takes the log directory offline.
     pub fn read(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
         self.checked_read(|| self.read_slice(request))
@@ -68,14 +68,14 @@ impl Log {
         let high_watermark = self.high_watermark();
         let last_stable_offset = self.last_stable_offset().min(high_watermark);
         let log_end_offset = self.log_end_offset();
-        let log_start_offset = self.log_start_offset();
+        let log_start_offset = self.local_log_start_offset();
         let offset = request.offset;
         if offset < log_start_offset || offset > log_end_offset {
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
         let limit = match request.up_to {
             ReadLimit::LogEnd => log_end_offset,
-            ReadLimit::Shared => self.offsets.shared_end(),
+            ReadLimit::Follower => self.offsets.fetchable_end(),
             ReadLimit::HighWatermark => high_watermark,
             ReadLimit::LastStable => last_stable_offset,
         };
@@ -84,7 +84,7 @@ impl Log {
             || self.check_whole(offset).map_err(StorageError::from).and_then(|()| self.read_visible(&request, limit));
         let data = if offset < limit && wants_records { read() } else { Ok(SliceData::Empty) };
         // The segment may have been deleted during the read. Then the result can be empty or from a later segment.
-        let log_start_offset = self.log_start_offset();
+        let log_start_offset = self.local_log_start_offset();
         if offset < log_start_offset {
             return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
         }
@@ -96,7 +96,7 @@ impl Log {
     pub fn readable_end(&self, up_to: ReadLimit) -> i64 {
         match up_to {
             ReadLimit::LogEnd => self.log_end_offset(),
-            ReadLimit::Shared => self.offsets.shared_end(),
+            ReadLimit::Follower => self.offsets.fetchable_end(),
             ReadLimit::HighWatermark => self.high_watermark(),
             ReadLimit::LastStable => self.last_stable_offset(),
         }
@@ -171,8 +171,8 @@ impl Log {
             if let Some(data) = self.read_file(request, limit)? {
                 return Ok(data);
             }
-            // A failed restart has removed segments, but not the tail.
-            if self.offsets.is_restarting() {
+            // A failed full truncation has removed segments, but not the tail.
+            if self.offsets.is_truncating_fully() {
                 return Ok(SliceData::Empty);
             }
             // Otherwise batches have left the tail after the search in the segments.
@@ -273,14 +273,14 @@ impl Log {
         let (segments, mut end_offset) = (self.segments.read().clone(), offset);
         for segment in segments.iter().rev().filter(|segment| segment.base_offset() <= offset) {
             end_offset = segment.end_below(offset)?;
-            if end_offset > segment.base_offset() || end_offset <= self.log_start_offset() {
+            if end_offset > segment.base_offset() || end_offset <= self.local_log_start_offset() {
                 break;
             }
         }
         Ok(end_offset)
     }
 
-    /// Like [`read_run`](Log::read_run) for a copy of the log, which must not skip a hole.
+    /// Like [`read_run`](Log::read_run) for a copy of the log, which must not skip a corrupt range.
     pub(super) fn read_whole_run(&self, offset: i64, limit: i64, load: Load) -> Result<Option<Bytes>, StorageError> {
         self.check_whole(offset)?;
         self.load_with(self.read_below(&run_from(offset), limit)?, load)
@@ -327,9 +327,9 @@ impl SliceData {
     pub fn is_intact(&self) -> bool {
         let SliceData::File { pages, position, len, check, .. } = self else { return true };
         let (mut check, end) = (check.clone(), position + *len as u64);
-        let mut pieces = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));
+        let mut chunks = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));
         let is_intact =
-            pieces.all(|piece| Load::Verified.read(pages, piece, &check).is_ok_and(|bytes| check.feed(&bytes).is_ok()));
+            chunks.all(|chunk| Load::Verified.read(pages, chunk, &check).is_ok_and(|bytes| check.feed(&bytes).is_ok()));
         if !is_intact {
             pages.doubt(*position..end);
         }

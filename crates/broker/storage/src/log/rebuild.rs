@@ -17,17 +17,17 @@ use crate::segment::{MarkerScan, OpenTransactions, Segment, SegmentError, Trust}
 const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Receives the number of bytes that a rebuild has read, and can wait for a rate limit. Returns whether the rebuild may continue.
-type Pace<'a> = &'a dyn Fn(usize) -> bool;
+type OnProgress<'a> = &'a dyn Fn(usize) -> bool;
 
 impl Log {
-    /// Lets the thread of the log directory rebuild an index without a proof.
+    /// Lets the thread of the log directory rebuild an index without a checksum.
     pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
-        if segment.change_trust(&[Trust::Unproven], Trust::Queued) {
+        if segment.change_trust(&[Trust::Unverified], Trust::Queued) {
             self.context.rebuilds.add(self.id.topic_partition(), Arc::downgrade(segment));
         }
     }
 
-    /// Withdraws the proofs of all segments, because the batches contradict one of them.
+    /// Withdraws the index checksums of all segments, because the batches contradict one of them.
     pub(crate) fn distrust_indexes(&self) -> Result<(), StorageError> {
         let segments = self.segments.read().clone();
         Ok(segments.iter().try_for_each(|segment| segment.distrust_index())?)
@@ -36,31 +36,35 @@ impl Log {
     /// Allows further rebuilds, because the segment with the damaged batch may be gone.
     pub(super) fn retry_rebuilds(&self) {
         for segment in self.segments.read().iter() {
-            segment.change_trust(&[Trust::Unprovable], Trust::Unproven);
+            segment.change_trust(&[Trust::Unverifiable], Trust::Unverified);
         }
     }
 
-    /// Rebuilds the index of a segment unless it has a proof, or a damaged batch prevents that. Returns `false` after a cancellation: by
-    /// `pace`, a truncation or a deletion. Blocks on disk I/O.
-    pub(crate) fn prove_index(&self, segment: &Segment, pace: Pace<'_>) -> Result<bool, StorageError> {
+    /// Rebuilds the index of a segment unless it has a valid checksum, or a damaged batch prevents that. Returns `false` after a cancellation: by
+    /// `on_progress`, a truncation or a deletion. Blocks on disk I/O.
+    pub(crate) fn verify_transaction_index(
+        &self,
+        segment: &Segment,
+        on_progress: OnProgress<'_>,
+    ) -> Result<bool, StorageError> {
         let (base_offset, mut is_canceled) = (segment.base_offset(), false);
         let damaged = self.meets_damage(|| {
-            is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset, pace)?;
+            is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset, on_progress)?;
             Ok(())
         });
-        let trust = if matches!(damaged, Ok(true)) { Trust::Unprovable } else { Trust::Unproven };
-        segment.change_trust(&[Trust::Queued, Trust::Unproven], trust);
+        let trust = if matches!(damaged, Ok(true)) { Trust::Unverifiable } else { Trust::Unverified };
+        segment.change_trust(&[Trust::Queued, Trust::Unverified], trust);
         damaged.map(|_| !is_canceled)
     }
 
     /// Runs a scan. Returns whether a damaged batch has stopped it, and then logs an error.
     fn meets_damage(&self, scan: impl FnOnce() -> Result<(), StorageError>) -> Result<bool, StorageError> {
-        let segment_cuts = self.destage.lock().segment_cuts;
+        let segment_truncations = self.destage.lock().segment_truncations;
         let error = match scan() {
             Err(StorageError::Segment(error)) if matches!(*error, SegmentError::Corrupt { .. }) => error,
             scanned => return scanned.map(|()| false),
         };
-        if self.destage.lock().segment_cuts != segment_cuts {
+        if self.destage.lock().segment_truncations != segment_truncations {
             return Ok(false);
         }
         self.suspect_file_of(&error);
@@ -73,14 +77,15 @@ impl Log {
     }
 
     /// Scans the segment with a base offset, and earlier ones if their open transactions are unknown. Rebuilds each index that has no
-    /// proof. Returns `false` after a cancellation.
-    fn rebuild_indexes(&self, base_offset: i64, pace: Pace<'_>) -> Result<bool, SegmentError> {
-        let segment_cuts = self.destage.lock().segment_cuts;
+    /// checksum. Returns `false` after a cancellation.
+    fn rebuild_indexes(&self, base_offset: i64, on_progress: OnProgress<'_>) -> Result<bool, SegmentError> {
+        let segment_truncations = self.destage.lock().segment_truncations;
         let Some((mut segment, open)) = self.scan_start(base_offset) else { return Ok(false) };
         let mut scan = MarkerScan::after(&open);
         loop {
             self.check_continues(&segment)?;
-            let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, segment_cuts, pace));
+            let scanned =
+                segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, segment_truncations, on_progress));
             let Some(_state) = scanned? else { return Ok(false) };
             if segment.aborted()?.is_none() {
                 replace_index(&segment, &scan)?;
@@ -116,12 +121,12 @@ impl Log {
         &self,
         segment: &Arc<Segment>,
         scan: &mut MarkerScan,
-        segment_cuts: u64,
-        pace: Pace<'_>,
+        segment_truncations: u64,
+        on_progress: OnProgress<'_>,
     ) -> Result<Option<MutexGuard<'_, DestageState>>, SegmentError> {
         let (mut position, is_canceled) = (0, Cell::new(false));
         let cancels_after = |bytes: u64| {
-            is_canceled.set(is_canceled.get() || self.is_canceling_rebuilds() || !pace(bytes as usize));
+            is_canceled.set(is_canceled.get() || self.is_canceling_rebuilds() || !on_progress(bytes as usize));
             is_canceled.get()
         };
         while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled.get() {
@@ -136,7 +141,7 @@ impl Log {
         // Appends to the segment, its truncation and its deletion need this lock.
         let state = self.destage.lock();
         let is_in_log = self.segments.read().iter().any(|known| Arc::ptr_eq(known, segment));
-        if state.segment_cuts != segment_cuts || !is_in_log || self.is_canceling_rebuilds() {
+        if state.segment_truncations != segment_truncations || !is_in_log || self.is_canceling_rebuilds() {
             return Ok(None);
         }
         segment.scan_markers(scan, position, &|_| false).map(|_| Some(state))
@@ -153,7 +158,7 @@ fn replace_index(segment: &Segment, scan: &MarkerScan) -> Result<(), SegmentErro
     let entries = scan.aborted.clone();
     let (aborted, path) = (entries.len(), segment.path(names::TRANSACTION_INDEX));
     match segment.replace_aborted(entries, scan.last_batch.filter(|_| segment.size() > 0))? {
-        0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no proof"),
+        0 => tracing::info!(path = %path.display(), aborted, "rebuilt a transaction index that had no valid checksum"),
         missing => tracing::warn!(
             path = %path.display(), aborted, missing,
             "rebuilt a transaction index that lacked aborted transactions: the file was removed or damaged"

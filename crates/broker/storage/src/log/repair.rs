@@ -1,4 +1,4 @@
-//! Replaces a damaged segment with one that has the batches of other replicas in its holes.
+//! Replaces a damaged segment with one that has the batches of other replicas in its corrupt ranges.
 //!
 //! The new segment enters the log as a compacted one does, so a crash leaves either the old segment or the new one.
 
@@ -10,32 +10,32 @@ use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, read_end_txn};
 
 use super::Log;
-use super::patch::{Offer, Patch};
+use super::patch::{Patch, RepairResponse};
 use super::read::Load;
 use crate::cleaner::{CleanError, Output};
 use crate::files::names;
-use crate::segment::{Findings, Hole, Segment};
+use crate::segment::{CorruptRange, Findings, Segment};
 use crate::{AbortedTransaction, LogDir, StorageError};
 
-/// A repair collects about this many bytes in memory. A larger hole at the end of a segment takes several repairs.
+/// A repair collects about this many bytes in memory. A larger corrupt range at the end of a segment takes several repairs.
 const PATCH_BYTES_MAX: u64 = 64 << 20;
 
-/// The repair of a segment. [Offer](Repair::offer) it the [wanted](Repair::wanted) records of the other replicas, and then
+/// The repair of a segment. [Add](Repair::add_response) the [wanted](Repair::wanted) records of the other replicas, and then
 /// [apply](Repair::apply) it.
 pub struct Repair {
     log: Arc<Log>,
-    /// `None` for the hole before the first segment.
+    /// `None` for the corrupt range before the first segment.
     segment: Option<Arc<Segment>>,
     patches: Vec<Patch>,
     is_compacted: bool,
     /// A witness also takes compacted batches. It removes no tombstone, and neither does a broker while another one is
     /// out of sync.
     is_of_witness: bool,
-    /// Whether the hole is before the first segment, and no replica has damaged bytes of its first records.
+    /// Whether the corrupt range is before the first segment, and no replica has damaged bytes of its first records.
     may_be_deleted: bool,
-    /// Whether the hole is before the first segment, and the log may have missed the aborts of its records.
+    /// Whether the corrupt range is before the first segment, and the log may have missed the aborts of its records.
     must_stay_deleted: bool,
-    /// Whether an operator has given up offsets of these holes.
+    /// Whether an operator has given up offsets of these corrupt ranges.
     accepts_loss: bool,
     truncation_count: u64,
 }
@@ -45,28 +45,28 @@ pub struct Repair {
 pub struct AcceptedLoss {
     /// The offsets that may stay without records.
     pub offsets: Vec<Range<i64>>,
-    /// The first offset of each hole that may take other batches than its original ones.
-    pub mixed_holes: Vec<i64>,
+    /// The first offset of each corrupt range that may take other batches than its original ones.
+    pub mixed_ranges: Vec<i64>,
 }
 
 /// The result of [`Repair::apply`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// The log has the new segment. If that lacks a part of a hole, this stray directory has the damaged bytes.
+    /// The log has the new segment. If that lacks a part of a corrupt range, this stray directory has the damaged bytes.
     Done(Option<PathBuf>),
     /// The log is busy or has changed, so a new repair must follow.
     Postponed,
 }
 
 impl Log {
-    /// Returns a repair for each segment with [holes](Log::holes). Can block on disk I/O.
+    /// Returns a repair for each segment with [corrupt ranges](Log::corrupt_ranges). Can block on disk I/O.
     pub fn repairs(self: &Arc<Self>) -> Vec<Repair> {
         let truncation_count = self.truncation_count();
         let is_of_witness = self.config.load().is_of_witness;
         let has_gaps = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.has_gaps);
-        let repair = |holes: Vec<Hole>, segment: Option<Arc<Segment>>| Repair {
+        let repair = |corrupt_ranges: Vec<CorruptRange>, segment: Option<Arc<Segment>>| Repair {
             log: Arc::clone(self),
-            patches: holes.into_iter().map(|hole| Patch::new(hole, self.first_expected_offset())).collect(),
+            patches: corrupt_ranges.into_iter().map(|range| Patch::new(range, self.first_expected_offset())).collect(),
             is_compacted: !is_of_witness && (self.may_be_compacted() || segment.iter().any(has_gaps)),
             is_of_witness,
             accepts_loss: false,
@@ -79,27 +79,28 @@ impl Log {
             segment,
             truncation_count,
         };
-        let damaged = self.damaged_segments().map(|segment| repair(self.holes_of(&segment), Some(segment)));
-        self.missing_start().map(|hole| repair(vec![hole], None)).into_iter().chain(damaged).collect()
+        let damaged = self.damaged_segments().map(|segment| repair(self.corrupt_ranges_of(&segment), Some(segment)));
+        self.missing_start().map(|range| repair(vec![range], None)).into_iter().chain(damaged).collect()
     }
 
     /// Returns about 1 MiB of verified batches for the repair of another replica. Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error, or damage whose extent is not known yet. The segment is then a [suspect](LogDir::next_suspect).
-    pub fn offer(&self, offset: i64) -> Result<Offer, StorageError> {
+    pub fn read_for_repair(&self, offset: i64) -> Result<RepairResponse, StorageError> {
         self.check_not_truncating()?;
         let end = self.acknowledged_end();
-        let start = self.missing_start().map_or(self.log_start_offset(), |hole| hole.offsets.end);
+        let start = self.missing_start().map_or(self.local_log_start_offset(), |range| range.offsets.end);
         if !(start..end).contains(&offset) {
-            return Ok(Offer::LacksBelow(if offset < start { start } else { i64::MAX }));
+            return Ok(RepairResponse::LacksBelow(if offset < start { start } else { i64::MAX }));
         }
-        if let Some(hole) = self.holes().iter().find(|hole| hole.contains(&offset)) {
-            return Ok(Offer::DamagedBelow(hole.end));
+        if let Some(range) = self.corrupt_ranges().iter().find(|range| range.contains(&offset)) {
+            return Ok(RepairResponse::DamagedBelow(range.end));
         }
-        let run = self.read_whole_run(offset, end, Load::VerifiedOnDisk)?.filter(|_| offset >= self.log_start_offset());
+        let run =
+            self.read_whole_run(offset, end, Load::VerifiedOnDisk)?.filter(|_| offset >= self.local_log_start_offset());
         let batches = run.and_then(|run| self.without_erased(run).ok());
-        batches.map(Offer::Batches).ok_or(StorageError::Failing("the batch is damaged".into()))
+        batches.map(RepairResponse::Batches).ok_or(StorageError::Failing("the batch is damaged".into()))
     }
 }
 
@@ -112,21 +113,21 @@ impl Repair {
 
     /// Takes what fits of a replica's answer for the [wanted](Repair::wanted) offset. Returns the offset below which that replica has nothing
     /// more. The leader epochs prove that a batch belongs to this log. So does a committed offset, if both replicas `are_in_sync`.
-    pub fn offer(&mut self, offer: &Offer, are_in_sync: bool) -> i64 {
-        let belongs = |header: &BatchHeader, hole_end: i64| {
-            // A list that was rebuilt from the batches begins an epoch only after the hole that hides its first batch.
-            let listed = [header.last_offset(), hole_end].map(|offset| self.log.listed_epoch(offset));
+    pub fn add_response(&mut self, response: &RepairResponse, are_in_sync: bool) -> i64 {
+        let belongs = |header: &BatchHeader, range_end: i64| {
+            // A list that was rebuilt from the batches begins an epoch only after the corrupt range that hides its first batch.
+            let listed = [header.last_offset(), range_end].map(|offset| self.log.listed_epoch(offset));
             listed.contains(&Some(header.partition_leader_epoch))
                 || (are_in_sync && header.next_offset() <= self.log.high_watermark())
         };
-        match (offer, self.patches.iter_mut().find(|patch| !patch.wanted.is_empty())) {
-            (Offer::Batches(records), Some(patch)) => {
-                let hole_end = patch.hole.offsets.end;
-                patch.take(records, self.is_compacted || self.is_of_witness, |header| belongs(header, hole_end))
+        match (response, self.patches.iter_mut().find(|patch| !patch.wanted.is_empty())) {
+            (RepairResponse::Batches(records), Some(patch)) => {
+                let range_end = patch.range.offsets.end;
+                patch.take(records, self.is_compacted || self.is_of_witness, |header| belongs(header, range_end))
             }
-            (Offer::Batches(_), None) => i64::MIN,
-            (Offer::LacksBelow(offset), _) => *offset,
-            (Offer::DamagedBelow(offset), patch) => {
+            (RepairResponse::Batches(_), None) => i64::MIN,
+            (RepairResponse::LacksBelow(offset), _) => *offset,
+            (RepairResponse::DamagedBelow(offset), patch) => {
                 self.may_be_deleted &= patch.is_none_or(|patch| !patch.batches.is_empty());
                 *offset
             }
@@ -150,21 +151,21 @@ impl Repair {
     pub fn accept_loss(&mut self, accepted: &AcceptedLoss) -> bool {
         let contains = |outer: &Range<i64>, inner: &Range<i64>| outer.start <= inner.start && inner.end <= outer.end;
         let are_all = self.lost().iter().all(|lost| accepted.offsets.iter().any(|it| contains(it, lost)));
-        let is_accepted = |hole: &Range<i64>| {
-            accepted.offsets.iter().any(|it| contains(hole, it))
-                || accepted.mixed_holes.iter().any(|start| (hole.start..=hole.end).contains(start))
+        let is_accepted = |range: &Range<i64>| {
+            accepted.offsets.iter().any(|it| contains(range, it))
+                || accepted.mixed_ranges.iter().any(|start| (range.start..=range.end).contains(start))
         };
-        self.accepts_loss = are_all && self.patches.iter().any(|patch| is_accepted(&patch.hole.offsets));
+        self.accepts_loss = are_all && self.patches.iter().any(|patch| is_accepted(&patch.range.offsets));
         are_all
     }
 
-    /// Returns whether only a new copy of the whole log can fill the holes: they are too large, or compaction has made the replicas differ.
+    /// Returns whether only a new copy of the whole log can fill the corrupt ranges: they are too large, or compaction has made the replicas differ.
     pub fn needs_new_copy(&self) -> bool {
         let is_certain = |patch: &Patch| !self.is_compacted || self.accepts_loss || patch.original_batches().is_some();
         self.new_log_start().is_none() && !(self.is_filled() && self.patches.iter().all(is_certain))
     }
 
-    /// Returns whether each hole fits into this repair, or can continue in the next one.
+    /// Returns whether each corrupt range fits into this repair, or can continue in the next one.
     pub fn is_filled(&self) -> bool {
         let is_last = |patch: &Patch| self.segment.iter().all(|segment| self.log.end_of(segment) == patch.wanted.end);
         self.patches.iter().all(|patch| patch.wanted.is_empty() || (is_last(patch) && !self.is_compacted))
@@ -173,7 +174,7 @@ impl Repair {
     /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.
     fn new_log_start(&self) -> Option<i64> {
         if self.must_stay_deleted {
-            return self.patches.first().map(|patch| patch.hole.offsets.end);
+            return self.patches.first().map(|patch| patch.range.offsets.end);
         }
         let patch = self.patches.first().filter(|_| self.may_be_deleted)?;
         let first = patch.batches.first().map_or(patch.wanted.start, |(header, _)| header.base_offset);
@@ -209,12 +210,12 @@ impl Repair {
         // A whole segment before a missing one stays, and the missing batches get a segment of their own.
         let original = self.segment.clone().filter(|segment| {
             segment.size() == 0
-                || self.patches.iter().any(|patch| !patch.hole.positions.is_empty() || patch.hole.missing_bytes > 0)
+                || self.patches.iter().any(|patch| !patch.range.positions.is_empty() || patch.range.missing_bytes > 0)
         });
         let aborted =
             original.as_ref().map_or(Some(Vec::new()), |original| original.aborted_before_damage().ok().flatten());
         for patch in &self.patches {
-            self.log.adopt_epochs(&patch.offered_epochs(), patch.hole.offsets.end, self.truncation_count)?;
+            self.log.adopt_epochs(&patch.received_epochs(), patch.range.offsets.end, self.truncation_count)?;
         }
         self.complete_patches(aborted.as_deref().unwrap_or_default());
         self.erase_in_patches().map_err(|fault| StorageError::Failing(fault.to_string().into()))?;
@@ -273,26 +274,26 @@ impl Repair {
 
     /// Merges the valid batches of the original with the patches.
     fn write(&self, original: Option<&Segment>, output: &mut Output) -> Result<(), CleanError> {
-        let pace = |_| if self.log.is_closed() { Err(CleanError::Canceled) } else { Ok(()) };
+        let on_progress = |_| if self.log.is_closed() { Err(CleanError::Canceled) } else { Ok(()) };
         let mut patched = self.batches().peekable();
         if let Some(original) = original {
             let found = original.findings().ok_or(CleanError::Canceled)?;
-            // Another check has found further holes meanwhile.
-            if !self.log.holes_of(original).iter().eq(self.patches.iter().map(|patch| &patch.hole)) {
+            // Another check has found further corrupt ranges meanwhile.
+            if !self.log.corrupt_ranges_of(original).iter().eq(self.patches.iter().map(|patch| &patch.range)) {
                 return Err(CleanError::Canceled);
             }
-            self.log.for_each_outside_holes(original, &found, |header, batch| {
+            self.log.for_each_intact_batch(original, &found, |header, batch| {
                 while let Some((earlier, batch)) = patched.next_if(|(it, _)| it.base_offset < header.base_offset) {
-                    output.push(earlier, batch, &pace)?;
+                    output.push(earlier, batch, &on_progress)?;
                 }
-                output.push(header, batch, &pace)
+                output.push(header, batch, &on_progress)
             })?;
         }
-        patched.try_for_each(|(header, batch)| output.push(header, batch, &pace))?;
+        patched.try_for_each(|(header, batch)| output.push(header, batch, &on_progress))?;
         output.finish()
     }
 
-    /// Keeps a proven transaction index, because a lost batch can have been a marker. It must know the abort markers of the patches.
+    /// Keeps a verified transaction index, because a lost batch can have been a marker. It must know the abort markers of the patches.
     fn keep_index(&self, new: &Segment, aborted: Option<Vec<AbortedTransaction>>) {
         let mut aborts =
             self.batches().filter(|(_, batch)| matches!(read_end_txn(batch), Ok(Some(end)) if !end.committed));
@@ -304,17 +305,19 @@ impl Repair {
         entries.for_each(|entry| new.append_aborted(entry));
     }
 
-    /// Saves the bytes of the holes that are not filled completely, because they can contain the last copy of a record.
+    /// Saves the bytes of the corrupt ranges that are not filled completely, because they can contain the last copy of a record.
     fn save_damaged_bytes(&self, dir: &LogDir) -> Result<Option<PathBuf>, StorageError> {
         let unfilled = self.patches.iter().filter(|patch| patch.lacks_records());
-        let holes = Vec::from_iter(unfilled.map(|patch| &patch.hole).filter(|hole| !hole.positions.is_empty()));
-        let Some(segment) = self.segment.as_ref().filter(|_| !holes.is_empty()) else { return Ok(None) };
+        let corrupt_ranges =
+            Vec::from_iter(unfilled.map(|patch| &patch.range).filter(|range| !range.positions.is_empty()));
+        let Some(segment) = self.segment.as_ref().filter(|_| !corrupt_ranges.is_empty()) else { return Ok(None) };
         let saved = dir.create_stray(&self.log, |stray| {
-            let copy = |hole: &&Hole| {
-                segment.copy_to(&stray.join(names::of_offset(hole.offsets.start, names::SAVED)), hole.positions.clone())
+            let copy = |range: &&CorruptRange| {
+                segment
+                    .copy_to(&stray.join(names::of_offset(range.offsets.start, names::SAVED)), range.positions.clone())
             };
             let (disk, path) = (&self.log.partition_dir.disk, segment.path(names::LOG));
-            if holes.iter().try_for_each(copy).is_ok() {
+            if corrupt_ranges.iter().try_for_each(copy).is_ok() {
                 return Ok(());
             }
             // A copy ends at the first unreadable byte.
@@ -328,21 +331,28 @@ impl Repair {
 
     fn install(&self, original: Option<Arc<Segment>>, new: &Segment) -> Result<(), CleanError> {
         let log = &self.log;
-        // The cleaner has not seen the keys of the holes, and has kept the later tombstones only because of that.
+        // The cleaner has not seen the keys of the corrupt ranges, and has kept the later tombstones only because of that.
         log.context.lower_cleaned_offsets([(log.id(), new.base_offset())])?;
         let mut state = log.destage.lock();
         log.check_not_truncated(self.truncation_count)?;
         let place = match &self.segment {
             Some(segment) => log.position_of(std::slice::from_ref(segment)),
-            None => log.missing_start().filter(|hole| *hole == self.patches[0].hole).map(|_| 0..0),
+            None => log.missing_start().filter(|range| *range == self.patches[0].range).map(|_| 0..0),
         };
         let place = place.filter(|_| !log.is_closed() && !log.is_deleted()).ok_or(CleanError::Canceled)?;
         let positions = new.size()..new.size();
         let rest = self.patches.iter().filter(|patch| !patch.wanted.is_empty());
-        let holes =
-            rest.map(|patch| Hole { offsets: patch.wanted.clone(), positions: positions.clone(), ..Hole::default() });
+        let corrupt_ranges = rest.map(|patch| CorruptRange {
+            offsets: patch.wanted.clone(),
+            positions: positions.clone(),
+            ..CorruptRange::default()
+        });
         let sealed = Segment::sealed(log.partition_dir.clone(), new.base_offset(), new.size(), log.end_of(new));
-        sealed.set_findings(Findings { holes: holes.collect(), is_complete: true, ..Findings::default() });
+        sealed.set_findings(Findings {
+            corrupt_ranges: corrupt_ranges.collect(),
+            is_complete: true,
+            ..Findings::default()
+        });
         log.swap_in(&mut state, place.end - original.iter().count()..place.end, new, sealed)?;
         if let Some(segment) = &self.segment {
             original.is_none().then(|| segment.end_at(new.base_offset()));

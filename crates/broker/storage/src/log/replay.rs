@@ -22,7 +22,7 @@ pub(crate) struct Replay {
     /// The new log start offset.
     start: Option<i64>,
     /// All records were removed, and the log started again at this offset.
-    pub(super) restarted_at: Option<i64>,
+    pub(super) fully_truncated_at: Option<i64>,
     /// The end of the log after the last entry. Only known after a truncation.
     end: Option<i64>,
     /// The log was deleted.
@@ -75,8 +75,10 @@ impl Replay {
                 self.appends.extend(batches.map(|(header, bytes)| (header, entry.records.slice_ref(bytes))));
             }
             EntryKind::Truncate => self.truncate(entry.offset),
-            // Records are deleted only up to the end of the log. If an entry says more, the log was restarted.
-            EntryKind::Start if self.end.is_some_and(|end| end < entry.offset) => self.restart_at(entry.offset),
+            // Records are deleted only up to the end of the log. If an entry says more, the log was fully truncated.
+            EntryKind::Start if self.end.is_some_and(|end| end < entry.offset) => {
+                self.truncate_fully_and_start_at(entry.offset)
+            }
             EntryKind::Start => self.start = self.start.max(Some(entry.offset)),
             EntryKind::Delete => *self = Replay { deleted: true, ..Replay::default() },
             EntryKind::Create => self.deleted = false,
@@ -97,14 +99,14 @@ impl Replay {
         self.flushed_end = self.flushed_end.min(offset);
         self.truncated_to = Some(self.truncated_to.map_or(offset, |end| end.min(offset)));
         self.start = self.start.filter(|start| *start <= offset);
-        self.restarted_at = self.restarted_at.filter(|start| *start <= offset);
+        self.fully_truncated_at = self.fully_truncated_at.filter(|start| *start <= offset);
         self.end = Some(offset);
         self.led_epoch = None;
     }
 
-    fn restart_at(&mut self, offset: i64) {
+    fn truncate_fully_and_start_at(&mut self, offset: i64) {
         self.truncate(0);
-        (self.restarted_at, self.end) = (Some(offset), Some(offset));
+        (self.fully_truncated_at, self.end) = (Some(offset), Some(offset));
     }
 
     /// Returns whether the journal proves that all records in an offset range are on disk.
@@ -131,8 +133,8 @@ impl Replay {
         let next = first.map_or(self.flushed_end, |(header, _)| header.following(end).base_offset);
         // The replay has just removed the records after a truncation, and the first batch after it can follow a gap.
         let flushed_end = self.flushed_end.min(self.truncated_to.unwrap_or(i64::MAX));
-        let was_cut = end < stored_recovery_point.max(flushed_end) && end < next;
-        was_cut.then_some(end..next)
+        let was_truncated = end < stored_recovery_point.max(flushed_end) && end < next;
+        was_truncated.then_some(end..next)
     }
 
     /// Returns the batches in the journal that start at or after an offset.
@@ -191,9 +193,9 @@ impl Log {
             // If the segments end earlier, the journal still contains the records in between.
             let lsn = self.context.journal.durable();
             let end = replay.truncated_to.filter(|end| *end < self.log_end_offset());
-            let below_start = end.filter(|end| *end < self.log_start_offset());
-            if let Some(start) = replay.restarted_at.or(below_start) {
-                self.restart_to(&mut writer, start, lsn)?;
+            let below_start = end.filter(|end| *end < self.local_log_start_offset());
+            if let Some(start) = replay.fully_truncated_at.or(below_start) {
+                self.apply_full_truncation(&mut writer, start, lsn)?;
             } else if let Some(end) = end {
                 self.truncate_to(&mut writer, end, lsn)?;
             }
@@ -245,7 +247,7 @@ impl Log {
         }
         let mut held = HashSet::default();
         let from = replay.appends.first().map_or(0, |(first, _)| first.base_offset);
-        self.for_each_batch(from.max(self.log_start_offset()), end_offset, &mut |header, _| {
+        self.for_each_batch(from.max(self.local_log_start_offset()), end_offset, &mut |header, _| {
             held.insert((header.last_offset(), header.crc));
         })?;
         Ok((false, replay.not_in(&held)))

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use host::File;
 use protocol::records::BatchHeader;
 
-use super::{Origin, Position};
+use super::{Origin, PendingAppend};
 use crate::segment::Pages;
 
 /// Parameters of an append.
@@ -29,10 +29,10 @@ pub struct Appended {
     pub last_offset: i64,
     /// Time of the append in milliseconds, or -1 if the records keep the client's timestamps.
     pub log_append_time_ms: i64,
-    /// Log start offset.
-    pub log_start_offset: i64,
-    /// The end of the records. Wait for it before you acknowledge them.
-    pub position: Position,
+    /// The first offset of this log, without the tier.
+    pub local_log_start_offset: i64,
+    /// Wait for this before you acknowledge the records.
+    pub pending: PendingAppend,
     /// Whether the batch had already been appended.
     pub duplicate: bool,
 }
@@ -42,8 +42,8 @@ pub struct Appended {
 pub enum ReadLimit {
     /// The log end offset, for coordinators and the quorum.
     LogEnd,
-    /// The end of the records that this replica has stored or [shared](super::Log::share_unflushed), for followers.
-    Shared,
+    /// The end of the records that this replica has stored or [made fetchable](super::Log::set_unflushed_fetchable), for followers.
+    Follower,
     /// The high watermark.
     HighWatermark,
     /// The last stable offset: the high watermark, or the start of the first open transaction.
@@ -69,7 +69,7 @@ pub struct LogSlice {
     pub high_watermark: i64,
     /// Last stable offset.
     pub last_stable_offset: i64,
-    /// Log start offset.
+    /// The local log start offset. For a tiered partition, the broker replaces it with the tier's start.
     pub log_start_offset: i64,
     /// Log end offset.
     pub log_end_offset: i64,

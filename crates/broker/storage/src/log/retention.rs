@@ -90,7 +90,7 @@ impl Log {
             unwritten: self.unwritten(active, now_ms),
             segments,
             bounds: LogBounds {
-                log_start: self.log_start_offset().max(self.tier_start().min(committed_end)),
+                log_start: self.local_log_start_offset().max(self.tier_start().min(committed_end)),
                 high_watermark: self.high_watermark().min(committed_end),
                 size: self.size_bytes(),
             },
@@ -226,7 +226,7 @@ impl Log {
 
     /// Returns the segments without remaining records whose successors are on disk.
     fn segments_below_start(&self) -> Vec<Arc<Segment>> {
-        let start = self.log_start_offset().min(self.recovery_point());
+        let start = self.local_log_start_offset().min(self.recovery_point());
         let segments = self.segments.read();
         let count = segments.windows(2).take_while(|pair| pair[1].base_offset() <= start).count();
         segments[..count].to_vec()

@@ -50,15 +50,15 @@ impl Log {
         Output::create(&self.partition_dir, base_offset, self.config().index_interval_bytes)
     }
 
-    /// Passes the batches between the holes to `on_batch`. Further damage fails, and makes the segment a suspect.
-    pub(super) fn for_each_outside_holes(
+    /// Passes the batches between the corrupt ranges to `on_batch`. Further damage fails, and makes the segment a suspect.
+    pub(super) fn for_each_intact_batch(
         &self,
         segment: &Segment,
         found: &Findings,
         mut on_batch: impl FnMut(&BatchHeader, &[u8]) -> Result<(), CleanError>,
     ) -> Result<(), CleanError> {
-        let starts = std::iter::once(0).chain(found.holes.iter().map(|hole| hole.positions.end));
-        let ends = found.holes.iter().map(|hole| hole.positions.start).chain([segment.size()]);
+        let starts = std::iter::once(0).chain(found.corrupt_ranges.iter().map(|range| range.positions.end));
+        let ends = found.corrupt_ranges.iter().map(|range| range.positions.start).chain([segment.size()]);
         let passed = starts.zip(ends).try_for_each(|(start, end)| segment.for_each_verified(start..end, &mut on_batch));
         if let Err(CleanError::Storage(StorageError::Segment(error))) = &passed {
             self.suspect_after(error, segment);

@@ -15,7 +15,7 @@ impl Log {
     /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed. The log keeps its role.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         // No other replica can restore missing first segments.
-        self.missing_start().inspect(|hole| self.raise_start(hole.offsets.end));
+        self.missing_start().inspect(|range| self.raise_start(range.offsets.end));
         self.set_all_in_sync(true);
         self.lead(leader_epoch, false)
     }
@@ -109,7 +109,7 @@ impl Log {
             return self.high_watermark();
         }
         let stored = self.context.stored_high_watermark(&self.id.topic_partition());
-        stored.min(self.acknowledged_end()).max(self.log_start_offset())
+        stored.min(self.acknowledged_end()).max(self.local_log_start_offset())
     }
 
     /// Raises the high watermark to an offset that all in-sync replicas have reached. It never passes the records that this replica has

@@ -37,7 +37,7 @@ struct RouteFacts {
     large_bytes: usize,
     /// The topic acknowledges records when they are in the page cache.
     acks_from_memory: bool,
-    /// All earlier records are on disk or in the journal. Otherwise, a power failure could leave a hole before the new ones.
+    /// All earlier records are on disk or in the journal. Otherwise, a power failure could leave a gap before the new ones.
     follows_journal: bool,
     /// After a crash, the journal would remove newer records from the segment, because it contains a truncation or a deletion of the log.
     must_use_journal: bool,

@@ -29,7 +29,7 @@ impl SegmentList {
     }
 
     /// Returns how often compaction or a truncation has replaced segments. A reader that misses a file tries again if this has changed.
-    /// The proof of the producer state counts too, because it replaces the transactions.
+    /// The verification of the producer state counts too, because it replaces the transactions.
     pub(super) fn replacements(&self) -> u64 {
         self.replacements.load(Ordering::Acquire)
     }

@@ -47,7 +47,7 @@ impl Log {
         if written.is_err() && !self.is_deleted() {
             state.has_failed_write = true;
             self.discard_failed_write(&mut state).or_else(|error| {
-                // The journal would continue after records that the disk may have lost, and a start would take the hole for a gap.
+                // The journal would continue after records that the disk may have lost, and a start would take the loss for a legal gap.
                 if self.durable_end_offset() < self.acknowledged_end() {
                     self.check_in_memory(self.durable_end_offset())?;
                 }

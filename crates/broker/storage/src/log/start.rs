@@ -57,7 +57,7 @@ impl Log {
         // No truncation may begin until the entry is queued.
         let mut writer = self.writer.lock();
         let offset = self.check_start(offset.min(self.high_watermark()))?;
-        if self.log_start_offset() >= offset {
+        if self.local_log_start_offset() >= offset {
             return Ok(None);
         }
         writer.last_start = Some(self.context.journal.submit(self.entry(EntryKind::Start, offset))?);
@@ -68,7 +68,9 @@ impl Log {
     /// that frees space.
     fn check_start(&self, offset: i64) -> Result<i64, StorageError> {
         match self.check_usable() {
-            Err(error) if error.is_closed() || self.is_truncating() || self.context.journal.shortage().is_none() => {
+            Err(error)
+                if error.is_closed() || self.is_truncating() || self.context.journal.disk_full_error().is_none() =>
+            {
                 Err(error)
             }
             Err(_) => Ok(offset.min(self.durable_end_offset())),

@@ -13,9 +13,9 @@ pub(super) struct Status {
     has_role: AtomicBool,
     has_consumers: AtomicBool,
     are_all_in_sync: AtomicBool,
-    shares_unflushed: AtomicBool,
-    /// The leader epoch after the spent one, or 0.
-    unspent_epoch: AtomicI64,
+    is_unflushed_fetchable: AtomicBool,
+    /// The leader epoch after the fenced one, or 0.
+    first_unfenced_epoch: AtomicI64,
     journal_until: AtomicU64,
 }
 
@@ -79,21 +79,21 @@ impl Status {
         self.are_all_in_sync.store(are_all_in_sync, Ordering::Release);
     }
 
-    pub(super) fn shares_unflushed(&self) -> bool {
-        self.shares_unflushed.load(Ordering::Relaxed)
+    pub(super) fn is_unflushed_fetchable(&self) -> bool {
+        self.is_unflushed_fetchable.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_shares_unflushed(&self, shares: bool) {
-        self.shares_unflushed.store(shares, Ordering::Relaxed);
+    pub(super) fn set_unflushed_fetchable(&self, is_fetchable: bool) {
+        self.is_unflushed_fetchable.store(is_fetchable, Ordering::Relaxed);
     }
 
-    pub(super) fn spent_epoch(&self) -> Option<i32> {
-        i32::try_from(self.unspent_epoch.load(Ordering::Acquire) - 1).ok().filter(|epoch| *epoch >= 0)
+    pub(super) fn fenced_epoch(&self) -> Option<i32> {
+        i32::try_from(self.first_unfenced_epoch.load(Ordering::Acquire) - 1).ok().filter(|epoch| *epoch >= 0)
     }
 
     /// The caller holds `writer`, so that no append is running.
-    pub(super) fn spend_epoch(&self, leader_epoch: i32) {
-        self.unspent_epoch.store(i64::from(leader_epoch) + 1, Ordering::Release);
+    pub(super) fn fence_epoch(&self, leader_epoch: i32) {
+        self.first_unfenced_epoch.store(i64::from(leader_epoch) + 1, Ordering::Release);
     }
 
     /// Returns the journal entry of the last truncation or deletion. Until the journal has released it, all records must go to the journal.

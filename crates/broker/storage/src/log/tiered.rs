@@ -1,7 +1,7 @@
-//! The log of a tiered topic. Its log start offset is the first local offset, and the tier has the earlier records.
+//! The log of a tiered topic. It begins at the local log start offset, and the tier has the earlier records.
 //!
-//! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it from a *seed*: a
-//! producer snapshot that the restart does not remove. Recovery repeats the restart, so the seed stays while the journal has that entry.
+//! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it from a *base
+//! producer snapshot*, which a full truncation keeps. Recovery repeats the truncation, so the snapshot stays while the journal has that entry.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,39 +43,43 @@ impl Log {
         self.epochs.read().epoch_at(offset)
     }
 
-    fn seed_path(&self, offset: i64) -> PathBuf {
-        self.dir().join(names::of_offset(offset, names::PRODUCER_SEED))
+    fn base_snapshot_path(&self, offset: i64) -> PathBuf {
+        self.dir().join(names::of_offset(offset, names::BASE_PRODUCER_SNAPSHOT))
     }
 
-    /// Returns the seed for a replica that starts at `offset`: the earlier batches that their producers can still retry. Blocks on disk I/O.
+    /// Returns the base producer snapshot for a replica that starts at `offset`: the earlier batches that their producers can still retry. Blocks on disk I/O.
     ///
     /// # Errors
     /// A segment is unreadable.
-    pub fn seed_at(&self, offset: i64) -> Result<Vec<ProducerEntry>, StorageError> {
+    pub fn base_snapshot_at(&self, offset: i64) -> Result<Vec<ProducerEntry>, StorageError> {
         let mut producers = self.writer.lock().producers.clone();
         // The replica may never get the uncommitted batches, and would then not know their producer.
         if producers.has_merged_from(offset.max(self.high_watermark())) {
             producers = self.rebuild_producers(offset)?;
         }
-        let mut producers = Producers::from_snapshot(&producers.to_seed(offset));
+        let mut producers = Producers::from_snapshot(&producers.to_base_snapshot(offset));
         producers.add_history(&self.partition_dir.load_history(offset));
-        Ok(producers.to_seed(offset))
+        Ok(producers.to_base_snapshot(offset))
     }
 
-    /// Stores the producers with which a [restart](Log::restart_at) at `offset` begins. Blocks on disk I/O.
+    /// Stores the producers with which the log starts at `offset` after a [full truncation](Log::truncate_fully_and_start_at). Blocks on disk I/O.
     ///
     /// # Errors
     /// A disk error. The records stay unchanged.
-    pub fn store_seed(&self, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        self.store_producers(&self.seed_path(offset), producers)
+    pub fn store_base_snapshot(&self, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
+        self.store_producers(&self.base_snapshot_path(offset), producers)
     }
 
-    /// Like [`store_seed`](Log::store_seed), for a follower whose leader has deleted the records below `offset`.
+    /// Like [`store_base_snapshot`](Log::store_base_snapshot), for a follower whose leader has deleted the records below `offset`.
     ///
     /// # Errors
     /// A disk error. On a full disk, the log deletes its committed records below `offset` too, so that the next attempt has space.
-    pub fn prepare_restart(self: &Arc<Self>, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        let Err(error) = self.store_seed(offset, producers) else { return Ok(()) };
+    pub fn prepare_full_truncation(
+        self: &Arc<Self>,
+        offset: i64,
+        producers: Vec<ProducerEntry>,
+    ) -> Result<(), StorageError> {
+        let Err(error) = self.store_base_snapshot(offset, producers) else { return Ok(()) };
         if error.is_disk_full() {
             self.advance_log_start(offset)?;
         }
@@ -83,14 +87,14 @@ impl Log {
     }
 
     pub(super) fn store_producers(&self, path: &Path, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_stamp());
+        let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_fingerprint());
         let store = || -> Result<(), StorageError> {
             let mut state = self.destage.lock();
             // A new log can have the same directory.
             if self.is_deleted() {
                 return Err(StorageError::Closed);
             }
-            // The journal would restore the directory of a new log, but not the seed in it.
+            // The journal would restore the directory of a new log, but not the snapshot in it.
             self.flush_new_names(&mut state)?;
             Ok(store_whole(&*self.partition_dir.disk, path, &bytes)?)
         };
@@ -100,40 +104,43 @@ impl Log {
         }
     }
 
-    /// Returns the producers of a log that has just started again. With a seed, it leaves the same files as the expiry of all records:
+    /// Returns the producers of a log that has just started again. With a base snapshot, it leaves the same files as the expiry of all records:
     /// an empty segment and its snapshot.
-    pub(super) fn seeded_producers(&self, offset: i64) -> Result<Producers, StorageError> {
+    pub(super) fn restore_base_snapshot(&self, offset: i64) -> Result<Producers, StorageError> {
         let disk = &*self.partition_dir.disk;
-        let Some(seed) = load_whole(disk, &self.seed_path(offset))? else { return Ok(Producers::default()) };
+        let Some(snapshot) = load_whole(disk, &self.base_snapshot_path(offset))? else {
+            return Ok(Producers::default());
+        };
         self.create_first_segment()?;
         self.destage.lock().finished = false;
-        store_whole(disk, &snapshot_path(&self.partition_dir, offset), &seed)?;
+        store_whole(disk, &snapshot_path(&self.partition_dir, offset), &snapshot)?;
         self.rebuild_producers(offset)
     }
 
     /// Gives an empty copy in another log directory the producers of the records below its start.
-    pub(super) fn seed_copy(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
+    pub(super) fn copy_base_snapshot_to(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
         if self.lacks_history() && !copy.lacks_history() {
             copy.partition_dir.lose_history();
         }
-        let offset = copy.log_start_offset();
+        let offset = copy.local_log_start_offset();
         if offset == 0 || !copy.is_empty() || copy.producer_count() > 0 {
             return Ok(());
         }
         let is_tiered = self.config.load().local_retention.is_some();
-        let seed = if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.seed_at(offset)? };
-        if seed.is_empty() {
+        let snapshot =
+            if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.base_snapshot_at(offset)? };
+        if snapshot.is_empty() {
             return Ok(());
         }
-        copy.store_seed(offset, seed)?;
-        copy.restart_copy(offset)
+        copy.store_base_snapshot(offset, snapshot)?;
+        copy.truncate_copy_fully(offset)
     }
 
     /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. No batch can restore it later.
     pub(super) fn keep_producers_at(&self, offset: i64) -> Result<(), StorageError> {
         // The start of a follower rises before its retention removes the segments.
         let is_later_segment = self.segments.read().iter().skip(1).any(|segment| segment.base_offset() == offset);
-        let removes_batches = is_later_segment || offset > self.log_start_offset();
+        let removes_batches = is_later_segment || offset > self.local_log_start_offset();
         if !removes_batches || self.partition_dir.load_snapshot(offset).is_some() {
             return Ok(());
         }
@@ -141,14 +148,16 @@ impl Log {
         self.store_producers(&snapshot_path(&self.partition_dir, offset), producers)
     }
 
-    /// Raises the local start past the [holes](Log::holes) whose records the tier has. Blocks on disk I/O.
+    /// Raises the local start past the [corrupt ranges](Log::corrupt_ranges) whose records the tier has. Blocks on disk I/O.
     ///
     /// # Errors
     /// Those of [`advance_log_start`](Log::advance_log_start).
-    pub fn skip_tiered_holes(self: &Arc<Self>) -> Result<(), StorageError> {
+    pub fn skip_tiered_corrupt_ranges(self: &Arc<Self>) -> Result<(), StorageError> {
         let stored_end = self.stored_end();
-        let Some(hole) = self.holes().into_iter().rfind(|hole| hole.start < stored_end) else { return Ok(()) };
-        let next_segment = self.segments.read().iter().map(|it| it.base_offset()).find(|base| *base >= hole.end);
+        let Some(range) = self.corrupt_ranges().into_iter().rfind(|range| range.start < stored_end) else {
+            return Ok(());
+        };
+        let next_segment = self.segments.read().iter().map(|it| it.base_offset()).find(|base| *base >= range.end);
         self.advance_log_start(next_segment.map_or(stored_end, |base| base.min(stored_end)))
     }
 }

@@ -10,7 +10,7 @@ use super::fetched::check_offset;
 use super::flush::{sync_segment, trim};
 use super::leadership::Role;
 use super::roll::ActiveFacts;
-use super::{Log, Position, Writer};
+use super::{Log, PendingAppend, Writer};
 use crate::files::{names, remove_if_there};
 use crate::journal::{Entry, EntryKind, Lsn};
 use crate::segment::{Segment, SegmentError};
@@ -22,13 +22,13 @@ pub(crate) struct Truncation {
     /// The new end of the log.
     offset: i64,
     /// Removes all records, and also moves the log start offset to the new end.
-    restarts: bool,
+    is_full: bool,
     /// Whether the log has records to remove.
     removes_records: bool,
     /// Whether this is a follower's first attempt, so that neither the log nor the journal has changed yet.
     can_cancel: bool,
     /// The end of the log before the truncation.
-    end: Position,
+    end: PendingAppend,
 }
 
 impl Truncation {
@@ -38,7 +38,7 @@ impl Truncation {
 
     /// Returns the offset from which all records are removed.
     pub(crate) fn kept_end(&self) -> i64 {
-        if self.restarts { 0 } else { self.offset }
+        if self.is_full { 0 } else { self.offset }
     }
 
     pub(crate) fn removes_records(&self) -> bool {
@@ -49,7 +49,7 @@ impl Truncation {
     /// segment writer has yet to write, nor those that are only in the page cache.
     pub(crate) fn prepare(&mut self) -> Result<(), StorageError> {
         self.end.wait()?;
-        if self.restarts || !self.removes_records {
+        if self.is_full || !self.removes_records {
             return Ok(());
         }
         let last_start = self.log.writer.lock().last_start;
@@ -58,15 +58,15 @@ impl Truncation {
             let _ = self.log.context.journal.wait_durable(lsn);
         }
         let end_offset = self.log.end_below(self.offset).inspect_err(|error| self.cancel_for_repair(error))?;
-        let log_start_offset = self.log.log_start_offset();
-        if end_offset < log_start_offset {
+        let local_start = self.log.local_log_start_offset();
+        if end_offset < local_start {
             // The segments must not end below the log start offset.
-            (self.offset, self.restarts) = (self.offset.min(log_start_offset), true);
-            self.log.offsets.begin_restart();
+            (self.offset, self.is_full) = (self.offset.min(local_start), true);
+            self.log.offsets.begin_full_truncation();
             return Ok(());
         }
         if self.can_cancel {
-            // `apply` reads the same batches, but only after it has cut the log.
+            // `apply` reads the same batches, but only after it has truncated the log.
             let rebuilt = self.log.rebuild_producers(end_offset).inspect_err(|error| self.cancel_for_repair(error));
             rebuilt.map_err(|error| if self.log.is_closed() { StorageError::Closed } else { error })?;
         }
@@ -94,10 +94,10 @@ impl Truncation {
         }
     }
 
-    /// Returns the journal entries. A new log start offset after a truncation to 0 means that the log was restarted there.
+    /// Returns the journal entries. A new log start offset after a truncation to 0 means that the log was fully truncated, and starts there.
     pub(crate) fn entries(&self) -> impl Iterator<Item = Entry> {
         let entry = |kind, offset| self.log.entry(kind, offset);
-        let start = self.restarts.then(|| entry(EntryKind::Start, self.offset));
+        let start = self.is_full.then(|| entry(EntryKind::Start, self.offset));
         std::iter::once(entry(EntryKind::Truncate, self.kept_end())).chain(start)
     }
 
@@ -110,8 +110,8 @@ impl Truncation {
         }
         let is_allowed = writer.leadership.led_epoch().is_none() || self.kept_end() >= self.log.high_watermark();
         assert!(is_allowed, "a truncation of {} lowers the high watermark of its leader", self.log.id);
-        if self.restarts {
-            self.log.restart_to(&mut writer, self.offset, lsn)
+        if self.is_full {
+            self.log.apply_full_truncation(&mut writer, self.offset, lsn)
         } else {
             self.log.truncate_to(&mut writer, self.offset, lsn)
         }
@@ -143,7 +143,7 @@ impl Log {
     /// Removes all records of a follower from `offset` on, and leader epochs that start there or later. If the offset is within a batch,
     /// removes the whole batch. Also removes a gap before the offset.
     ///
-    /// If the offset is below the log start offset, [restarts](Log::restart_at) the log there. The truncation and all remaining records are
+    /// If the offset is below the log start offset, [truncates the log fully](Log::truncate_fully_and_start_at) and starts it there. The truncation and all remaining records are
     /// on disk when this returns, because the next fetch offset tells the leader so. Blocks on disk I/O.
     ///
     /// Only one thread may truncate a log. [`LogDir::truncate_logs`](crate::LogDir::truncate_logs) truncates several logs faster.
@@ -173,23 +173,27 @@ impl Log {
         }
     }
 
-    /// Restarts the log in any role.
-    pub(super) fn restart_copy(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
+    /// Truncates the log fully, in any role.
+    pub(super) fn truncate_copy_fully(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         let begun = self.begin(&mut self.writer.lock(), offset, true)?;
         Ok(self.context.finish_truncations(vec![begun])?)
     }
 
     /// Removes all records of a follower. The log then starts and ends at `offset`, and so does the high watermark. A follower needs this if the
-    /// leader has deleted the next records. The restart is on disk when this returns. Otherwise, the same applies as to
+    /// leader has deleted the next records. The truncation is on disk when this returns. Otherwise, the same applies as to
     /// [`truncate`](Log::truncate).
     ///
     /// # Errors
     /// Those of [`truncate`](Log::truncate). Also `Invalid` if the offset is so large that later offsets could overflow.
-    pub fn restart_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
-        Ok(self.context.finish_truncations(vec![self.begin_restart(offset, leader_epoch)?])?)
+    pub fn truncate_fully_and_start_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
+        Ok(self.context.finish_truncations(vec![self.begin_full_truncation(offset, leader_epoch)?])?)
     }
 
-    pub(crate) fn begin_restart(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<Truncation, AppendError> {
+    pub(crate) fn begin_full_truncation(
+        self: &Arc<Self>,
+        offset: i64,
+        leader_epoch: i32,
+    ) -> Result<Truncation, AppendError> {
         check_offset(offset)?;
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
@@ -212,41 +216,41 @@ impl Log {
         let mut writer = self.writer.lock();
         leader_epoch.map_or(Ok(()), |epoch| writer.leadership.check(Role::Follower, epoch))?;
         if offset < self.log_end_offset() || self.is_truncating() {
-            let restarts = offset < self.log_start_offset();
+            let is_full = offset < self.local_log_start_offset();
             let can_cancel = leader_epoch.is_some() && !self.is_truncating();
-            return Ok(Truncation { can_cancel, ..self.begin(&mut writer, offset, restarts)? });
+            return Ok(Truncation { can_cancel, ..self.begin(&mut writer, offset, is_full)? });
         }
         self.check_intact()?;
         // The journal can contain lost appends until it works again. They would return at the next start.
         self.context.essential_refusal().map_or(Ok(()), Err)?;
         self.epochs.write().truncate_from_end(offset);
-        let end = self.end_position();
-        Ok(Truncation { log: self.clone(), offset, restarts: false, removes_records: false, can_cancel: false, end })
+        let end = self.pending_to_end();
+        Ok(Truncation { log: self.clone(), offset, is_full: false, removes_records: false, can_cancel: false, end })
     }
 
-    /// `restarts` is set if all records must be removed.
-    fn begin(self: &Arc<Self>, _writer: &mut Writer, offset: i64, restarts: bool) -> Result<Truncation, StorageError> {
+    /// `is_full` is set if all records must be removed.
+    fn begin(self: &Arc<Self>, _writer: &mut Writer, offset: i64, is_full: bool) -> Result<Truncation, StorageError> {
         self.check_intact()?;
-        let log_start_offset = self.log_start_offset();
+        let local_start = self.local_log_start_offset();
         // After a failed truncation, its journal entry remains.
         let unfinished = self.offsets.truncating_to().unwrap_or(i64::MAX);
-        let (offset, restarts) = match offset {
-            _ if restarts => (offset, true),
-            _ if unfinished < log_start_offset => (log_start_offset, true),
+        let (offset, is_full) = match offset {
+            _ if is_full => (offset, true),
+            _ if unfinished < local_start => (local_start, true),
             _ => (offset.min(unfinished), false),
         };
-        if restarts {
-            self.offsets.begin_restart();
+        if is_full {
+            self.offsets.begin_full_truncation();
         } else {
             self.offsets.begin_truncation(offset);
         }
-        let end = self.end_position();
-        Ok(Truncation { log: self.clone(), offset, restarts, removes_records: true, can_cancel: false, end })
+        let end = self.pending_to_end();
+        Ok(Truncation { log: self.clone(), offset, is_full, removes_records: true, can_cancel: false, end })
     }
 
     /// Truncates the segments, the tail, the producer state and the leader epochs. `lsn` is the truncation's journal entry.
     pub(super) fn truncate_to(&self, writer: &mut Writer, offset: i64, lsn: Lsn) -> Result<(), StorageError> {
-        self.end_positions();
+        self.fail_pending_appends();
         {
             let mut state = self.destage.lock();
             state.finished = false;
@@ -254,9 +258,12 @@ impl Log {
             // Lower all ends before the disk can fail, so that checkpoints and another attempt find a consistent log.
             self.offsets.truncate(&state, offset);
             self.truncate_tail(offset);
-            state.segment_cuts += 1;
-            // The truncation makes the segment forget its holes.
-            if self.segment_holding(offset).and_then(|cut| cut.findings()).is_some_and(|found| !found.holes.is_empty())
+            state.segment_truncations += 1;
+            // The truncation makes the segment forget its corrupt ranges.
+            if self
+                .segment_holding(offset)
+                .and_then(|segment| segment.findings())
+                .is_some_and(|found| !found.corrupt_ranges.is_empty())
             {
                 self.suspect(offset);
             }
@@ -290,8 +297,8 @@ impl Log {
         );
         // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
         self.remove_unacknowledged_writes().or_else(|error| self.unless_deleted(error))?;
-        self.end_positions();
-        self.unshare(&writer);
+        self.fail_pending_appends();
+        self.reset_fetchable_end(&writer);
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
         // Records that were acknowledged from memory remain, but the journal may have dropped them.
         writer.routing.truncate(self.durable_end_offset());
@@ -355,13 +362,13 @@ impl Log {
             self.offsets.set_destaged_end(state, offset);
             return Ok(());
         }
-        state.segment_cuts += 1;
+        state.segment_truncations += 1;
         // Readers can fail because of removed files, and must then try again.
         self.segments.count_replacement();
         let removed = self.remove_segments_above(offset)?;
         state.unsynced.retain(|segment| segment.base_offset() <= offset);
         if removed > 0 {
-            // Otherwise, a power failure could leave a hole between the last segment and a removed one.
+            // Otherwise, a power failure could leave a gap between the last segment and a removed one.
             self.sync_partition_dir()?;
         }
         self.truncate_last_segment(state, offset, removed > 0)?;

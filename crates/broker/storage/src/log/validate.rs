@@ -7,7 +7,7 @@ use protocol::records::{
     records, set_max_timestamp, validate_with_schemas, verify,
 };
 
-use super::config::INFLATED_BYTES_MAX;
+use super::config::DECOMPRESSED_BYTES_MAX;
 use super::{AppendInfo, LogConfig, Origin};
 use crate::AppendError;
 
@@ -107,7 +107,7 @@ fn rebuild(batch: &Bytes, header: &BatchHeader, wanted: Compressor) -> Result<By
     if header.is_transactional() {
         builder = builder.transactional();
     }
-    for record in records(batch, *INFLATED_BYTES_MAX)? {
+    for record in records(batch, *DECOMPRESSED_BYTES_MAX)? {
         let record = record?;
         builder.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }

@@ -6,26 +6,26 @@ use host::threads::Mutex;
 
 use super::LogDir;
 use crate::StorageError;
-use crate::log::{Log, Position};
+use crate::log::{Log, PendingAppend};
 
 type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 
 /// The callbacks that wait for a log directory.
 #[derive(Default)]
 pub(crate) struct Announcer {
-    waiting: Mutex<Vec<(Position, Callback)>>,
+    waiting: Mutex<Vec<(PendingAppend, Callback)>>,
     /// Logs whose watchers must be called.
     changed: Mutex<Vec<Arc<Log>>>,
     listener: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl Announcer {
-    /// Runs a callback when the outcome of a position is known.
-    pub(crate) fn add(&self, position: Position, callback: Callback) {
+    /// Runs a callback when the outcome of an append is known.
+    pub(crate) fn add(&self, pending: PendingAppend, callback: Callback) {
         // `announce` takes the lock after the outcome has changed. So it either finds the callback, or the outcome is known here.
         let mut waiting = self.waiting.lock();
-        match position.outcome() {
-            None => waiting.push((position, callback)),
+        match pending.outcome() {
+            None => waiting.push((pending, callback)),
             Some(outcome) => {
                 drop(waiting);
                 callback(outcome);
@@ -50,10 +50,10 @@ impl Announcer {
     fn settle(&self) {
         let mut known = Vec::new();
         let mut waiting = self.waiting.lock();
-        for (position, callback) in std::mem::take(&mut *waiting) {
-            match position.outcome() {
+        for (pending, callback) in std::mem::take(&mut *waiting) {
+            match pending.outcome() {
                 Some(outcome) => known.push((callback, outcome)),
-                None => waiting.push((position, callback)),
+                None => waiting.push((pending, callback)),
             }
         }
         drop(waiting);

@@ -110,13 +110,18 @@ impl LogDir {
     }
 
     /// Forgets the epoch if a log is missing, cannot be opened, has no topic id, or ends below an offset in a checkpoint.
-    /// A crash can keep the broker's own `cuts` out of the checkpoints. Call this before the checkpoints change.
-    pub(super) fn verify_broker_epoch(&self, checkpoints: [&Offsets; 2], cuts: &Offsets) -> Result<(), StorageError> {
+    /// A crash can keep the broker's own `truncations` out of the checkpoints. Call this before the checkpoints change.
+    pub(super) fn verify_broker_epoch(
+        &self,
+        checkpoints: [&Offsets; 2],
+        truncations: &Offsets,
+    ) -> Result<(), StorageError> {
         let end = |partition| {
             self.log(partition).or_else(|| self.future_log(partition)).map_or(0, |log| log.log_end_offset())
         };
-        let is_short =
-            |partition, offset| end(partition) < offset && cuts.get(partition).is_none_or(|cut| end(partition) < *cut);
+        let is_short = |partition, offset| {
+            end(partition) < offset && truncations.get(partition).is_none_or(|new_end| end(partition) < *new_end)
+        };
         let mut short = checkpoints.into_iter().flatten().filter(|&(partition, offset)| is_short(partition, *offset));
         // The quorum repairs the metadata log itself.
         let has_short_log = short.any(|(partition, _)| partition.to_string() != names::METADATA_DIR);

@@ -7,7 +7,7 @@ use host::threads::Mutex;
 
 use super::context::Context;
 use super::parallel::in_parallel;
-use super::write_throttle::{Pace, RingFill};
+use super::write_throttle::{RingFill, WriteThrottle};
 use crate::StorageError;
 use crate::files::offset_checkpoint;
 use crate::journal::Lsn;
@@ -19,7 +19,7 @@ const PARALLEL_LOGS_MIN: usize = 512;
 impl Context {
     /// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all logs stay dirty
     /// and the journal is not freed.
-    pub(super) fn checkpoint(&self, pace: &mut Pace) -> Result<(), StorageError> {
+    pub(super) fn checkpoint(&self, throttle: &mut WriteThrottle) -> Result<(), StorageError> {
         if let Some(error) = self.health.failure() {
             // The next start needs the journal.
             return Err(error);
@@ -28,7 +28,7 @@ impl Context {
         self.segment_writers.begin_checkpoint();
         let (dirty, names_unsynced) =
             self.work.with(|todo| (std::mem::take(&mut todo.dirty), std::mem::take(&mut todo.names_unsynced)));
-        let flushed = flush_logs(&dirty, pace);
+        let flushed = flush_logs(&dirty, throttle);
         let named = flushed.and_then(|()| self.sync_names(names_unsynced));
         let done = named.and_then(|()| self.finish_checkpoint(up_to));
         if done.is_err() {
@@ -40,20 +40,20 @@ impl Context {
         done
     }
 
-    /// Returns the size of the next flushed piece of a segment, or `None` if there is no time for such flushes.
-    pub(crate) fn piece_bytes(&self, pace: &Pace) -> Option<usize> {
-        let bytes = pace.piece_bytes().filter(|_| !self.work.with(|todo| todo.forbids_pauses()))?;
-        // The flush of a smaller piece would take longer than its write.
+    /// Returns the size of the next flushed chunk of a segment, or `None` if there is no time for such flushes.
+    pub(crate) fn chunk_bytes(&self, throttle: &WriteThrottle) -> Option<usize> {
+        let bytes = throttle.chunk_bytes().filter(|_| !self.work.with(|todo| todo.forbids_pauses()))?;
+        // The flush of a smaller chunk would take longer than its write.
         Some(bytes.max(self.large_writes.threshold_bytes()))
     }
 
     /// Pauses after a write to a segment, unless there is urgent work.
-    pub(crate) fn pause_after_write(&self, pace: &mut Pace, written: usize) {
+    pub(crate) fn pause_after_write(&self, throttle: &mut WriteThrottle, written: usize) {
         self.journal.note_checkpoint_step();
         let (used, capacity) = self.journal.ring_usage();
         let now = self.host.clock.monotonic();
-        pace.note(now, self.journal.written_bytes(), RingFill { used, capacity });
-        let pause = pace.pause_after(written);
+        throttle.note(now, self.journal.written_bytes(), RingFill { used, capacity });
+        let pause = throttle.pause_after(written);
         if !pause.is_zero() && self.journal.failure().is_none() {
             self.work.pause_unless_urgent(pause);
         }
@@ -81,7 +81,7 @@ impl Context {
         let _guard = self.checkpointing.lock();
         self.store_offsets(offset_checkpoint::RECOVERY_POINT, Log::recovery_point, |_| true)?;
         // Limit the start to the recovery point: the journal still holds a newer log start offset.
-        let start = |log: &Log| log.log_start_offset().min(log.recovery_point());
+        let start = |log: &Log| log.local_log_start_offset().min(log.recovery_point());
         self.store_offsets(offset_checkpoint::LOG_START, start, |_| true)
     }
 
@@ -115,18 +115,18 @@ impl Context {
 }
 
 /// Flushes the records that are acknowledged now. Returns the first error, but only after all logs were tried.
-fn flush_logs(logs: &[Arc<Log>], pace: &mut Pace) -> Result<(), StorageError> {
-    let pace = Mutex::new(pace);
+fn flush_logs(logs: &[Arc<Log>], throttle: &mut WriteThrottle) -> Result<(), StorageError> {
+    let throttle = Mutex::new(throttle);
     let are_many = logs.len() >= PARALLEL_LOGS_MIN;
-    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &pace, are_many) };
+    let flush = |log: &Arc<Log>| if log.is_deleted() { Ok(()) } else { flush_log(log, &throttle, are_many) };
     if are_many { in_parallel(logs, || &flush) } else { logs.iter().map(flush).fold(Ok(()), Result::and) }
 }
 
-fn flush_log(log: &Arc<Log>, pace: &Mutex<&mut Pace>, is_one_of_many: bool) -> Result<(), StorageError> {
+fn flush_log(log: &Arc<Log>, throttle: &Mutex<&mut WriteThrottle>, is_one_of_many: bool) -> Result<(), StorageError> {
     // Clear the flag before reading the log, so that a concurrent append sets it again.
     log.clear_dirty();
     log.expire_note();
-    let flushed = log.flush_acknowledged(pace);
+    let flushed = log.flush_acknowledged(throttle);
     // Records can be waiting for this flush.
     log.announce_high_watermark();
     if flushed.is_ok() {

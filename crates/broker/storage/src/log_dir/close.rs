@@ -6,7 +6,7 @@ use std::sync::Arc;
 use host::Host;
 
 use super::parallel::in_parallel;
-use super::{LogDir, LogDirOptions, Pace, RecoveryReport};
+use super::{LogDir, LogDirOptions, RecoveryReport, WriteThrottle};
 use crate::StorageError;
 use crate::files::clean_shutdown;
 use crate::journal;
@@ -38,7 +38,7 @@ impl LogDir {
         }
         self.context.reserve.release(&*self.context.host.disk);
         self.finish_all(&logs)?;
-        self.context.checkpoint(&mut Pace::default())?;
+        self.context.checkpoint(&mut WriteThrottle::default())?;
         self.context.store_high_watermarks()?;
         let disk = &*self.context.host.disk;
         // Keep this order: a start recovers the logs while a journal exists.
@@ -65,8 +65,8 @@ impl LogDir {
 
     fn finish_logs(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
         in_parallel(logs, || {
-            let mut pace = Pace::default();
-            move |log: &Arc<Log>| log.destage(&mut pace).and_then(|()| log.finish())
+            let mut throttle = WriteThrottle::default();
+            move |log: &Arc<Log>| log.destage(&mut throttle).and_then(|()| log.finish())
         })
     }
 

@@ -1,7 +1,7 @@
 //! How reads of old data share a disk with the journal. Pure.
 //!
 //! A large read delays the next write of the journal, and producers wait for that write. So while the broker receives records, the readers
-//! of a log directory take turns and read one small piece each. If the journal is still slow, they also pause. At other times, reads are
+//! of a log directory take turns and read one small chunk each. If the journal is still slow, they also pause. At other times, reads are
 //! unlimited. For measurements, see `docs/decisions/cold-reads.md`.
 
 use std::time::Duration;
@@ -22,7 +22,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(5);
 
 /// The measured durations of journal writes.
 #[derive(Debug, Default)]
-pub(crate) struct ColdPace {
+pub(crate) struct ColdReadThrottle {
     /// The end of the turns, unless another write follows.
     producing_until: Duration,
     /// The shortest duration of a small write. Rises slowly if writes stay slower.
@@ -31,7 +31,7 @@ pub(crate) struct ColdPace {
     recent: Duration,
 }
 
-impl ColdPace {
+impl ColdReadThrottle {
     /// Records a journal write that ended at `now`, by the monotonic clock.
     pub(crate) fn note(&mut self, now: Duration, bytes: u64, took: Duration) {
         let period = (3 * took).clamp(PRODUCING, PRODUCING_MAX);
@@ -68,28 +68,28 @@ mod tests {
     const MILLI: Duration = Duration::from_millis(1);
 
     /// Records a number of small writes, one per millisecond, of the same duration. Returns the time after them.
-    fn after(pace: &mut ColdPace, mut now: Duration, writes: u32, took: Duration) -> Duration {
+    fn after(throttle: &mut ColdReadThrottle, mut now: Duration, writes: u32, took: Duration) -> Duration {
         for _ in 0..writes {
             now += MILLI;
-            pace.note(now, 4096, took);
+            throttle.note(now, 4096, took);
         }
         now
     }
 
     #[test]
     fn the_turns_outlast_the_write_that_follows_a_slow_one() {
-        let mut pace = ColdPace::default();
-        let now = after(&mut pace, Duration::ZERO, 1, 2_000 * MILLI);
-        assert_eq!([3_000, 6_000].map(|millis| pace.turn_bytes(now + millis * MILLI)), [Some(TURN_BYTES), None]);
+        let mut throttle = ColdReadThrottle::default();
+        let now = after(&mut throttle, Duration::ZERO, 1, 2_000 * MILLI);
+        assert_eq!([3_000, 6_000].map(|millis| throttle.turn_bytes(now + millis * MILLI)), [Some(TURN_BYTES), None]);
     }
 
     #[test]
     fn readers_take_turns_only_while_the_broker_receives_records() {
-        let mut pace = ColdPace::default();
-        assert_eq!(pace.turn_bytes(Duration::ZERO), None);
-        let now = after(&mut pace, Duration::ZERO, 1, 100 * MICRO);
-        assert_eq!(pace.turn_bytes(now + PRODUCING - MILLI), Some(TURN_BYTES));
-        assert_eq!(pace.turn_bytes(now + PRODUCING), None);
+        let mut throttle = ColdReadThrottle::default();
+        assert_eq!(throttle.turn_bytes(Duration::ZERO), None);
+        let now = after(&mut throttle, Duration::ZERO, 1, 100 * MICRO);
+        assert_eq!(throttle.turn_bytes(now + PRODUCING - MILLI), Some(TURN_BYTES));
+        assert_eq!(throttle.turn_bytes(now + PRODUCING), None);
     }
 
     #[test]
@@ -99,47 +99,47 @@ mod tests {
 
     #[test]
     fn there_are_no_pauses_while_the_journal_is_fast() {
-        let mut pace = ColdPace::default();
-        let now = after(&mut pace, Duration::ZERO, 100, 100 * MICRO);
-        assert_eq!(pace.pause(now), Duration::ZERO);
-        let now = after(&mut pace, now, 100, 300 * MICRO);
-        assert_eq!(pace.pause(now), Duration::ZERO);
+        let mut throttle = ColdReadThrottle::default();
+        let now = after(&mut throttle, Duration::ZERO, 100, 100 * MICRO);
+        assert_eq!(throttle.pause(now), Duration::ZERO);
+        let now = after(&mut throttle, now, 100, 300 * MICRO);
+        assert_eq!(throttle.pause(now), Duration::ZERO);
     }
 
     #[test]
     fn pauses_grow_with_the_duration_of_journal_writes_up_to_a_limit() {
-        let mut pace = ColdPace::default();
-        let now = after(&mut pace, Duration::ZERO, 100, 100 * MICRO);
-        let slow = after(&mut pace, now, 50, 2 * MILLI);
-        let pause = pace.pause(slow);
+        let mut throttle = ColdReadThrottle::default();
+        let now = after(&mut throttle, Duration::ZERO, 100, 100 * MICRO);
+        let slow = after(&mut throttle, now, 50, 2 * MILLI);
+        let pause = throttle.pause(slow);
         assert!(pause > MILLI && pause < 2 * MILLI, "{pause:?}");
-        let slower = after(&mut pace, slow, 50, 100 * MILLI);
-        assert_eq!(pace.pause(slower), PAUSE_MAX);
+        let slower = after(&mut throttle, slow, 50, 100 * MILLI);
+        assert_eq!(throttle.pause(slower), PAUSE_MAX);
     }
 
     #[test]
     fn pauses_end_when_the_journal_is_fast_or_idle() {
-        let mut pace = ColdPace::default();
-        let now = after(&mut pace, Duration::ZERO, 100, 100 * MICRO);
-        let slow = after(&mut pace, now, 50, 2 * MILLI);
-        assert_eq!(pace.pause(slow + PRODUCING), Duration::ZERO);
-        let fast = after(&mut pace, slow, 50, 100 * MICRO);
-        assert_eq!(pace.pause(fast), Duration::ZERO);
+        let mut throttle = ColdReadThrottle::default();
+        let now = after(&mut throttle, Duration::ZERO, 100, 100 * MICRO);
+        let slow = after(&mut throttle, now, 50, 2 * MILLI);
+        assert_eq!(throttle.pause(slow + PRODUCING), Duration::ZERO);
+        let fast = after(&mut throttle, slow, 50, 100 * MICRO);
+        assert_eq!(throttle.pause(fast), Duration::ZERO);
     }
 
     #[test]
     fn large_journal_writes_cause_no_pauses() {
-        let mut pace = ColdPace::default();
-        let now = after(&mut pace, Duration::ZERO, 100, 100 * MICRO);
-        (0..50).for_each(|_| pace.note(now, 1 << 20, 8 * MILLI));
-        assert_eq!((pace.turn_bytes(now), pace.pause(now)), (Some(TURN_BYTES), Duration::ZERO));
+        let mut throttle = ColdReadThrottle::default();
+        let now = after(&mut throttle, Duration::ZERO, 100, 100 * MICRO);
+        (0..50).for_each(|_| throttle.note(now, 1 << 20, 8 * MILLI));
+        assert_eq!((throttle.turn_bytes(now), throttle.pause(now)), (Some(TURN_BYTES), Duration::ZERO));
     }
 
     #[test]
     fn pauses_end_if_the_disk_stays_slow() {
-        let mut pace = ColdPace::default();
-        let now = after(&mut pace, Duration::ZERO, 100, 100 * MICRO);
-        let now = after(&mut pace, now, 1_000, 2 * MILLI);
-        assert_eq!(pace.pause(now), Duration::ZERO);
+        let mut throttle = ColdReadThrottle::default();
+        let now = after(&mut throttle, Duration::ZERO, 100, 100 * MICRO);
+        let now = after(&mut throttle, now, 1_000, 2 * MILLI);
+        assert_eq!(throttle.pause(now), Duration::ZERO);
     }
 }

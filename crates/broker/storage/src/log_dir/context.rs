@@ -13,7 +13,7 @@ use super::announcer::Announcer;
 use super::budget::Budget;
 use super::cleaned_offsets::CleanedOffsets;
 use super::health::Health;
-use super::quarantine::CutRecords;
+use super::quarantine::QuarantinedRecords;
 use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::Reserve;
@@ -46,7 +46,7 @@ pub(crate) struct Context {
     pub(crate) budget: Budget,
     pub(crate) removals: Removals,
     pub(crate) rebuilds: Rebuilds,
-    pub(super) cut_records: Mutex<Vec<CutRecords>>,
+    pub(super) quarantine: Mutex<Vec<QuarantinedRecords>>,
     pub(crate) suspects: Suspects,
     /// By topic id.
     pub(crate) erased: arc_swap::ArcSwap<BTreeMap<protocol::Uuid, Arc<ErasedTopic>>>,

@@ -25,7 +25,7 @@ const NAME_BYTES_MAX: usize = 255;
 pub(super) const DELETED: &str = "-delete";
 /// Suffix of the note of a deletion. Apache Kafka takes it for a deleted log.
 const NOTE: &str = "-pending-delete";
-/// Suffix of a stray partition directory. The broker removes it only if it has [cut records](super::quarantine).
+/// Suffix of a stray partition directory. The broker removes it only if it has [quarantined records](super::quarantine).
 pub(super) const STRAY: &str = "-stray";
 
 /// The remaining work of deletions.

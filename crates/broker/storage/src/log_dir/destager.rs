@@ -7,7 +7,7 @@ use host::threads::uptime;
 
 use super::context::Context;
 use super::work::{CheckpointWaiter, Todo};
-use super::write_throttle::Pace;
+use super::write_throttle::WriteThrottle;
 use crate::StorageError;
 use crate::journal;
 use crate::log::Log;
@@ -70,7 +70,7 @@ impl Turn {
 /// State of the destage thread.
 pub(super) struct Destager {
     context: Arc<Context>,
-    pace: Pace,
+    throttle: WriteThrottle,
     /// Time of the last checkpoint, by the monotonic clock.
     checkpointed: Duration,
     failing: bool,
@@ -85,7 +85,7 @@ impl Destager {
         let checkpointed = context.host.clock.monotonic();
         Destager {
             context,
-            pace: Pace::default(),
+            throttle: WriteThrottle::default(),
             checkpointed,
             failing: false,
             must_wipe: false,
@@ -122,7 +122,7 @@ impl Destager {
 
     fn destage(&mut self, ready: &[Arc<Log>]) {
         for log in ready {
-            if let Err(error) = self.retry_if_full(|pace| log.destage(pace))
+            if let Err(error) = self.retry_if_full(|throttle| log.destage(throttle))
                 && !log.is_deleted()
             {
                 self.note_failure(&error);
@@ -133,10 +133,10 @@ impl Destager {
     /// Retries an operation as long as the disk is full and space can be freed.
     fn retry_if_full(
         &mut self,
-        mut work: impl FnMut(&mut Pace) -> Result<(), StorageError>,
+        mut work: impl FnMut(&mut WriteThrottle) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         loop {
-            let done = work(&mut self.pace);
+            let done = work(&mut self.throttle);
             let is_full = done.as_ref().is_err_and(StorageError::is_disk_full);
             if !is_full || !self.context.free_space() {
                 return done;
@@ -155,7 +155,7 @@ impl Destager {
             || turn.broken
             || turn.checkpoint_is_due
             || self.context.journal.failure().is_some()
-            || self.context.journal.shortage().is_some()
+            || self.context.journal.disk_full_error().is_some()
             || used + self.context.segment_writers.written_bytes() >= options.checkpoint_bytes.min(capacity / 2)
             || (turn.needs_space && used > 0)
             || (self.context.budget.is_overfull() && turn.dirty)
@@ -169,14 +169,14 @@ impl Destager {
         // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint does not include.
         let has_failed = self.context.journal.failure().is_some();
         let context = self.context.clone();
-        let done = self.reset_broken().and_then(|()| self.retry_if_full(|pace| context.checkpoint(pace)));
+        let done = self.reset_broken().and_then(|()| self.retry_if_full(|throttle| context.checkpoint(throttle)));
         let done = if has_failed { done.and_then(|()| self.resume()) } else { done };
         let done = if self.must_wipe { done.and_then(|()| self.context.journal.begin_wipe()) } else { done };
         if done.is_ok() {
             self.must_wipe = false;
             self.context.reserve.refill(&*self.context.host.disk);
-            if self.failing || self.context.journal.shortage().is_some() {
-                self.context.journal.end_shortage();
+            if self.failing || self.context.journal.disk_full_error().is_some() {
+                self.context.journal.clear_disk_full();
             }
         }
         self.checkpointed = self.context.host.clock.monotonic();

@@ -156,6 +156,6 @@ fn may_contain(name: &str, bases: &[i64], erased: &ErasedRecords) -> bool {
 /// Returns whether a rewrite of `log` outdates the file `name`. A broker needs none of these files to open the log again.
 fn is_index_of(log: &str, name: &str) -> bool {
     let suffix = log.split_once(names::LOG).and_then(|(base, _)| name.strip_prefix(base)).unwrap_or_default();
-    let outdated = [names::OFFSET_INDEX, names::TIME_INDEX, names::TRANSACTION_PROOF];
+    let outdated = [names::OFFSET_INDEX, names::TIME_INDEX, names::INDEX_CHECKSUM];
     !log.ends_with(names::SAVED) && outdated.iter().any(|outdated| suffix.starts_with(outdated))
 }

@@ -11,7 +11,7 @@ impl Context {
         self.remove_early() || self.reserve.release(&*self.host.disk)
     }
 
-    /// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else cut records.
+    /// Removes deleted files before `file.delete.delay.ms` has passed, or else expired segments, or else quarantined records.
     /// Returns whether there was anything to remove.
     pub(super) fn free_space(&self) -> bool {
         if self.remove_early() {
@@ -24,7 +24,7 @@ impl Context {
                 Ok(0) => {}
                 Ok(segments) => {
                     self.work.journal_needs_wipe();
-                    let log_start = log.log_start_offset();
+                    let log_start = log.local_log_start_offset();
                     tracing::info!(log = %log.id(), log_start, segments, "deleted expired segments, because the disk is full");
                 }
                 Err(error) => {
@@ -32,6 +32,6 @@ impl Context {
                 }
             }
         }
-        self.remove_early() || self.give_up_cut_records()
+        self.remove_early() || self.give_up_quarantined_records()
     }
 }

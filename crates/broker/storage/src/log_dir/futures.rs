@@ -126,7 +126,7 @@ impl LogDir {
         id: TopicIdPartition,
         dir: PathBuf,
     ) -> Result<Arc<Log>, StorageError> {
-        let (recovery_point, log_start) = (finished.log_end_offset(), finished.log_start_offset());
+        let (recovery_point, log_start) = (finished.log_end_offset(), finished.local_log_start_offset());
         let entries = self.context.host.disk.list(&dir).map_err(|source| StorageError::io(&dir, source))?;
         let files = LogFiles {
             was_compacted: finished.config().compacted,

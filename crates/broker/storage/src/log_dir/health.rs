@@ -63,7 +63,8 @@ impl Context {
 impl Context {
     /// Returns why appends are rejected or lost.
     pub(crate) fn failure(&self) -> Option<StorageError> {
-        let failure = self.health.failure().or_else(|| self.journal.failure()).or_else(|| self.journal.shortage());
+        let failure =
+            self.health.failure().or_else(|| self.journal.failure()).or_else(|| self.journal.disk_full_error());
         failure.or_else(|| self.journal.has_ended().then_some(StorageError::Closed))
     }
 
@@ -105,7 +106,7 @@ impl LogDir {
 
     /// Returns why the directory rejects appends, or `None` if it accepts them. On a full disk, this can pass.
     pub fn refusal(&self) -> Option<StorageError> {
-        self.essential_refusal().or_else(|| self.context.journal.shortage())
+        self.essential_refusal().or_else(|| self.context.journal.disk_full_error())
     }
 
     /// Returns why the directory rejects even metadata records and new log start offsets. These can still be written to a full disk, from a

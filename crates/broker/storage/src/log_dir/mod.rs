@@ -59,9 +59,9 @@ pub use report::RecoveryReport;
 pub(crate) use space_limits::SpaceLimits;
 pub use space_limits::overhead_bytes;
 pub use suspects::ReadCheck;
-pub use truncate::Restart;
+pub use truncate::FullTruncation;
 pub use usage::LogDirUsage;
-pub(crate) use write_throttle::Pace;
+pub(crate) use write_throttle::WriteThrottle;
 
 use crate::files::{names, partition_metadata};
 use crate::journal::Journal;

@@ -145,7 +145,7 @@ impl LogDir {
             // The next start would delete a new log of the same partition, unless the journal has its records.
             self.context.last_deletion.store(self.context.journal.durable().0, Ordering::Release);
         }
-        let (journaled, cuts) = (replays.unfinished_logs(), replays.cuts(entries));
+        let (journaled, truncations) = (replays.unfinished_logs(), replays.truncations(entries));
         let mut opening = Opening {
             clean: end.clean,
             journaled,
@@ -179,7 +179,7 @@ impl LogDir {
             self.context.work.checkpoint_is_due();
         }
         let high_watermarks = self.load_offsets(offset_checkpoint::HIGH_WATERMARK)?;
-        self.verify_broker_epoch([&opening.recovery_points, &high_watermarks], &cuts)?;
+        self.verify_broker_epoch([&opening.recovery_points, &high_watermarks], &truncations)?;
         opening.report.broker_epoch.take_if(|epoch| *epoch != self.broker_epoch());
         self.context.note_high_watermarks(high_watermarks);
         self.context.lower_high_watermarks()?;
@@ -210,11 +210,13 @@ impl LogDir {
             self.deletions.lock().begin().notes.push(dir);
         } else if delete::is_deleted(name) {
             self.context.remove_after(vec![dir], Duration::ZERO);
-        } else if let Some(cut) = delete::is_stray(name).then(|| self.context.load_cut_records(&dir)).flatten() {
-            if !cut.is_replaced {
+        } else if let Some(records) =
+            delete::is_stray(name).then(|| self.context.load_quarantined_records(&dir)).flatten()
+        {
+            if !records.is_replaced {
                 tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
             }
-            self.context.cut_records.lock().push(cut);
+            self.context.quarantine.lock().push(records);
         } else if delete::is_stray(name) {
             tracing::warn!(
                 dir = %dir.display(),
@@ -588,7 +590,7 @@ fn make_context(
         budget: Budget::new(options.tail_bytes_max),
         removals: Removals::default(),
         rebuilds: Rebuilds::default(),
-        cut_records: Mutex::default(),
+        quarantine: Mutex::default(),
         suspects: Default::default(),
         erased: Default::default(),
         repairing: Mutex::new(()),
@@ -643,11 +645,11 @@ impl Replays {
     }
 
     /// Returns the ends of the logs that the broker has just truncated, and 0 for the logs that it has deleted.
-    fn cuts(&self, entries: &[DirEntry]) -> Offsets {
-        let cut = |replay: &Replay| if replay.deleted { Some(0) } else { replay.end_after_truncation() };
-        let journaled = self.by_log.iter().filter_map(|(id, replay)| Some((id.topic_partition(), cut(replay)?)));
+    fn truncations(&self, entries: &[DirEntry]) -> Offsets {
+        let new_end = |replay: &Replay| if replay.deleted { Some(0) } else { replay.end_after_truncation() };
+        let journaled = self.by_log.iter().filter_map(|(id, replay)| Some((id.topic_partition(), new_end(replay)?)));
         // A new topic can have the name of a deleted one.
-        let live = self.by_log.iter().filter(|(_, replay)| cut(replay).is_none() && !replay.is_empty());
+        let live = self.by_log.iter().filter(|(_, replay)| new_end(replay).is_none() && !replay.is_empty());
         let live: HashSet<_> = live
             .filter(|(id, _)| self.topic_ids[&id.topic_partition()].len() > 1)
             .map(|(id, _)| id.topic_partition())

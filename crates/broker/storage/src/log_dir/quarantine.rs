@@ -1,4 +1,4 @@
-//! Saves the committed records that a follower must truncate, because they can be the last copy.
+//! Quarantines the committed records that a follower must truncate, because they can be the last copy.
 //!
 //! They go to [`.saved`](names::SAVED) files in a stray directory. The file `yeoul.cut` distinguishes it from other strays, which stay for
 //! ever. It contains the partition number, and the last time at which the replica was not in sync, in milliseconds since 1970.
@@ -21,9 +21,9 @@ const REPLACED: &str = " replaced";
 const KEEP_MS: i64 = 7 * 24 * HOUR_MS;
 const HOUR_MS: i64 = 3_600_000;
 
-/// A stray directory with cut records.
+/// A stray directory with quarantined records.
 #[derive(Clone)]
-pub(super) struct CutRecords {
+pub(super) struct QuarantinedRecords {
     dir: PathBuf,
     topic_id: Uuid,
     partition: i32,
@@ -49,11 +49,11 @@ impl LogDir {
     /// # Errors
     /// A refusal or a disk error.
     pub fn save_before_new_copy(&self, log: &Log) -> Result<Option<PathBuf>, StorageError> {
-        self.save_from(log, log.log_start_offset(), true)
+        self.save_from(log, log.local_log_start_offset(), true)
     }
 
     fn save_from(&self, log: &Log, offset: i64, is_replaced: bool) -> Result<Option<PathBuf>, StorageError> {
-        if offset.max(log.log_start_offset()) >= log.log_end_offset() {
+        if offset.max(log.local_log_start_offset()) >= log.log_end_offset() {
             return Ok(None);
         }
         if log.recovery_point() < log.acknowledged_end() {
@@ -61,8 +61,8 @@ impl LogDir {
         }
         let (TopicIdPartition { topic_id, partition, .. }, lagged_ms) =
             (log.id().clone(), self.context.host.clock.now_ms());
-        let mut cut = CutRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms, is_replaced };
-        cut.dir = self.create_stray(log, |dir| {
+        let mut records = QuarantinedRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms, is_replaced };
+        records.dir = self.create_stray(log, |dir| {
             let segments = log.segments_from(offset);
             for (index, segment) in segments.iter().enumerate() {
                 // The truncation changes the file that contains its offset, and the last file has spare space at its end.
@@ -75,10 +75,10 @@ impl LogDir {
                     }
                 }
             }
-            self.context.store_note(dir, &cut)
+            self.context.store_note(dir, &records)
         })?;
-        self.context.cut_records.lock().push(cut.clone());
-        Ok(Some(cut.dir))
+        self.context.quarantine.lock().push(records.clone());
+        Ok(Some(records.dir))
     }
 
     fn copy_from(&self, segment: &Segment, offset: i64, target: &Path) -> Result<(), StorageError> {
@@ -92,57 +92,68 @@ impl LogDir {
         Ok(())
     }
 
-    /// Removes cut records 7 days after their replica has returned to the ISR. `lags` says whether the replica with a topic id and a
+    /// Removes quarantined records 7 days after their replica has returned to the ISR. `lags` says whether the replica with a topic id and a
     /// partition number is outside the ISR now. Can block on disk I/O. After an error, the next call tries again.
-    pub fn expire_cut_records(&self, lags: impl Fn(Uuid, i32) -> bool) {
+    pub fn expire_quarantined_records(&self, lags: impl Fn(Uuid, i32) -> bool) {
         let now_ms = self.context.host.clock.now_ms();
-        self.context.cut_records.lock().retain_mut(|cut| {
-            let age_ms = now_ms - cut.lagged_ms;
-            if !lags(cut.topic_id, cut.partition) {
+        self.context.quarantine.lock().retain_mut(|records| {
+            let age_ms = now_ms - records.lagged_ms;
+            if !lags(records.topic_id, records.partition) {
                 return age_ms < KEEP_MS + HOUR_MS
-                    || !self.context.remove_cut(cut, "their replica has been in sync for 7 days");
+                    || !self.context.remove_quarantined(records, "their replica has been in sync for 7 days");
             }
             if age_ms >= HOUR_MS {
-                cut.lagged_ms = now_ms;
-                let _ = self.context.store_note(&cut.dir, cut);
+                records.lagged_ms = now_ms;
+                let _ = self.context.store_note(&records.dir, records);
             }
             true
         });
     }
 
     /// Returns the stray directories with records that a leader lacked, or nothing while another thread changes them. Never blocks.
-    pub fn cut_record_dirs(&self) -> Vec<PathBuf> {
-        let all = self.context.cut_records.try_lock();
-        all.iter().flat_map(|all| all.iter()).filter(|cut| !cut.is_replaced).map(|cut| cut.dir.clone()).collect()
+    pub fn quarantine_dirs(&self) -> Vec<PathBuf> {
+        let all = self.context.quarantine.try_lock();
+        all.iter()
+            .flat_map(|all| all.iter())
+            .filter(|records| !records.is_replaced)
+            .map(|records| records.dir.clone())
+            .collect()
     }
 }
 
 impl Context {
-    fn store_note(&self, dir: &Path, cut: &CutRecords) -> Result<(), StorageError> {
-        let text = format!("{} {}{}\n", cut.partition, cut.lagged_ms, if cut.is_replaced { REPLACED } else { "" });
+    fn store_note(&self, dir: &Path, records: &QuarantinedRecords) -> Result<(), StorageError> {
+        let text =
+            format!("{} {}{}\n", records.partition, records.lagged_ms, if records.is_replaced { REPLACED } else { "" });
         Ok(store_whole(&*self.host.disk, &dir.join(NOTE), text.as_bytes())?)
     }
 
     /// Reads the note of a stray directory. `None` if the directory has no valid note, so that it stays.
-    pub(super) fn load_cut_records(&self, dir: &Path) -> Option<CutRecords> {
+    pub(super) fn load_quarantined_records(&self, dir: &Path) -> Option<QuarantinedRecords> {
         let text = String::from_utf8(load_whole(&*self.host.disk, &dir.join(NOTE)).ok()??).ok()?;
         let is_replaced = text.contains(REPLACED);
         let (partition, lagged_ms) = text.trim_end().trim_end_matches(REPLACED).split_once(' ')?;
         let topic_id = partition_metadata::load(&*self.host.disk, &dir.join(partition_metadata::NAME)).ok()??;
         let lagged_ms = lagged_ms.parse().ok().filter(|ms| *ms >= 0)?;
-        Some(CutRecords { dir: dir.to_owned(), topic_id, partition: partition.parse().ok()?, lagged_ms, is_replaced })
+        Some(QuarantinedRecords {
+            dir: dir.to_owned(),
+            topic_id,
+            partition: partition.parse().ok()?,
+            lagged_ms,
+            is_replaced,
+        })
     }
 
-    /// Removes the oldest cut records, because the disk is full. Returns whether there were any.
-    pub(super) fn give_up_cut_records(&self) -> bool {
-        let mut all = self.cut_records.lock();
+    /// Removes the oldest quarantined records, because the disk is full. Returns whether there were any.
+    pub(super) fn give_up_quarantined_records(&self) -> bool {
+        let mut all = self.quarantine.lock();
         let oldest = (0..all.len()).min_by_key(|index| all[*index].lagged_ms);
-        oldest.is_some_and(|index| self.remove_cut(&all.remove(index), "the disk is full"))
+        oldest.is_some_and(|index| self.remove_quarantined(&all.remove(index), "the disk is full"))
     }
 
     /// Returns whether the directory is gone. An operator may have moved it away.
-    fn remove_cut(&self, cut: &CutRecords, reason: &str) -> bool {
-        tracing::warn!(dir = %cut.dir.display(), "the broker deletes the saved records of a truncation, because {reason}");
-        self.host.disk.remove_dir_all(&cut.dir).is_ok() || !self.host.disk.exists(&cut.dir)
+    fn remove_quarantined(&self, records: &QuarantinedRecords, reason: &str) -> bool {
+        tracing::warn!(dir = %records.dir.display(), "the broker deletes the saved records of a truncation, because {reason}");
+        self.host.disk.remove_dir_all(&records.dir).is_ok() || !self.host.disk.exists(&records.dir)
     }
 }

@@ -13,12 +13,12 @@ use crate::TopicPartition;
 use crate::segment::Segment;
 use crate::throttle::Throttle;
 
-/// After a move from Apache Kafka, no index has a proof. The scans must leave most of the disk to the clients.
+/// After a move from Apache Kafka, no index has a checksum. The scans must leave most of the disk to the clients.
 const BYTES_PER_SECOND: f64 = 100e6;
 /// Shorter pauses add up, so that small batches do not cost a system call each.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
-/// The segments whose indexes a reader has found without a proof.
+/// The segments whose indexes a reader has found without a checksum.
 #[derive(Default)]
 pub(crate) struct Rebuilds {
     queue: Mutex<VecDeque<(TopicPartition, Weak<Segment>)>>,
@@ -56,7 +56,7 @@ impl Context {
     /// Runs the thread.
     pub(super) fn rebuild_indexes(&self) {
         let throttle = RefCell::new(Throttle::default());
-        let pace = |bytes| {
+        let on_progress = |bytes| {
             let wait = throttle.borrow_mut().note(uptime(), bytes, BYTES_PER_SECOND);
             if wait >= PAUSE_MIN {
                 sleep(wait);
@@ -66,7 +66,7 @@ impl Context {
         while let Some((partition, segment)) = self.rebuilds.next() {
             let Some(log) = self.logs.read().get(&partition).cloned() else { continue };
             let Some(segment) = segment.upgrade() else { continue };
-            if let Err(error) = log.prove_index(&segment, &pace) {
+            if let Err(error) = log.verify_transaction_index(&segment, &on_progress) {
                 tracing::warn!(log = %log.id(), %error, "the broker cannot rebuild a transaction index now");
                 log.handle_disk_error(&error);
             }

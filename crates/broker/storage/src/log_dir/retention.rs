@@ -80,7 +80,7 @@ fn log_deletion(log: &Log, plan: &RetentionPlan) {
     let expired = &plan.expired;
     tracing::info!(
         log = %log.id(),
-        log_start = log.log_start_offset(),
+        log_start = log.local_log_start_offset(),
         below_start = expired.below_start,
         by_size = expired.by_size,
         by_age = expired.by_age,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use host::{Disk, File, OpenMode};
 use protocol::records::{BatchError, BatchHeader, ErasedRecords, HEADER_BYTES, verify};
 
-use crate::log::INFLATED_BYTES_MAX;
+use crate::log::DECOMPRESSED_BYTES_MAX;
 
 /// Bytes per read and per write.
-const PIECE_BYTES: usize = 1024 * 1024;
+const CHUNK_BYTES: usize = 1024 * 1024;
 /// The checksum of a batch covers its bytes from this position on.
 const CHECKED_FROM: u64 = 21;
 /// Position of the key's length in a message of format 0, and of format 1.
@@ -67,7 +67,7 @@ impl<'a> Salvage<'a> {
         let (mut kept, mut written) = (Vec::new(), 0);
         while self.position < self.len {
             self.advance(|batch| kept.extend_from_slice(batch))?;
-            if kept.len() >= PIECE_BYTES || self.position == self.len {
+            if kept.len() >= CHUNK_BYTES || self.position == self.len {
                 copy.write_all_at(&kept, written)?;
                 written += kept.len() as u64;
                 kept.clear();
@@ -84,7 +84,7 @@ impl<'a> Salvage<'a> {
             return Ok(());
         };
         let (erased, batch) = (self.erased, self.bytes(self.position, size)?);
-        match erased.erase(batch, *INFLATED_BYTES_MAX) {
+        match erased.erase(batch, *DECOMPRESSED_BYTES_MAX) {
             Ok(rest) => {
                 keep(rest.as_deref().unwrap_or(batch));
                 self.has_erased |= rest.is_some();
@@ -115,10 +115,10 @@ impl<'a> Salvage<'a> {
         Ok(is_valid.then_some(size))
     }
 
-    /// Reads the batch in pieces, so that a damaged length costs no memory.
+    /// Reads the batch in chunks, so that a damaged length costs no memory.
     fn checksum_until(&mut self, end: u64) -> io::Result<u32> {
-        (self.position + CHECKED_FROM..end).step_by(PIECE_BYTES).try_fold(0, |crc, at| {
-            Ok(crc32c::crc32c_append(crc, self.bytes(at, PIECE_BYTES.min((end - at) as usize))?))
+        (self.position + CHECKED_FROM..end).step_by(CHUNK_BYTES).try_fold(0, |crc, at| {
+            Ok(crc32c::crc32c_append(crc, self.bytes(at, CHUNK_BYTES.min((end - at) as usize))?))
         })
     }
 
@@ -137,7 +137,7 @@ impl<'a> Salvage<'a> {
         let left = usize::try_from(self.len - at).unwrap_or(usize::MAX);
         let len = len.min(left);
         if at < self.window_start || at + len as u64 > self.window_start + self.window.len() as u64 {
-            self.window.resize(len.max(PIECE_BYTES).min(left), 0);
+            self.window.resize(len.max(CHUNK_BYTES).min(left), 0);
             self.file.read_exact_at(&mut self.window, at)?;
             self.window_start = at;
         }

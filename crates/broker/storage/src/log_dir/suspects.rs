@@ -40,8 +40,8 @@ impl ReadCheck {
     ///
     /// # Errors
     /// Those of [`BatchChecker::feed`].
-    pub fn feed(&mut self, piece: &[u8]) -> Result<(), BatchError> {
-        self.checker.feed(piece).inspect_err(|_| self.suspect())
+    pub fn feed(&mut self, chunk: &[u8]) -> Result<(), BatchError> {
+        self.checker.feed(chunk).inspect_err(|_| self.suspect())
     }
 
     /// Makes the segment a suspect, for example after a failed read. Never blocks.

@@ -8,8 +8,8 @@ use super::parallel::in_parallel;
 use crate::log::{Log, Truncation};
 use crate::{AppendError, ProducerEntry, StorageError};
 
-/// The start of a log from the tier.
-pub struct Restart {
+/// A request to empty a log, and to start it at the tier's end.
+pub struct FullTruncation {
     /// It loses all its records.
     pub log: Arc<Log>,
     /// The tier's end.
@@ -21,20 +21,20 @@ pub struct Restart {
 }
 
 impl LogDir {
-    /// Like [`Log::restart_at`], with producers. The logs share their flushes. A crash leaves of each either the new log with its
+    /// Like [`Log::truncate_fully_and_start_at`], with producers. The logs share their flushes. A crash leaves of each either the new log with its
     /// producers, or the old log, or an empty log at offset 0.
     ///
-    /// Returns a result for each log, with the errors of [`Log::restart_at`].
-    pub fn restart_logs(&self, restarts: &[Restart]) -> Vec<Result<(), AppendError>> {
+    /// Returns a result for each log, with the errors of [`Log::truncate_fully_and_start_at`].
+    pub fn truncate_logs_fully(&self, truncations: &[FullTruncation]) -> Vec<Result<(), AppendError>> {
         // One bad log must not keep the others from starting.
-        let are_done = restarts.len() > 1 && self.restart_together(restarts).is_ok();
-        restarts.chunks(1).map(|alone| if are_done { Ok(()) } else { self.restart_together(alone) }).collect()
+        let are_done = truncations.len() > 1 && self.truncate_fully_together(truncations).is_ok();
+        truncations.chunks(1).map(|alone| if are_done { Ok(()) } else { self.truncate_fully_together(alone) }).collect()
     }
 
-    fn restart_together(&self, restarts: &[Restart]) -> Result<(), AppendError> {
-        let seed = |it: &Restart| it.log.store_seed(it.offset, it.producers.clone());
-        in_parallel(restarts, || seed)?;
-        let begun = restarts.iter().map(|it| it.log.begin_restart(it.offset, it.leader_epoch));
+    fn truncate_fully_together(&self, truncations: &[FullTruncation]) -> Result<(), AppendError> {
+        let store = |it: &FullTruncation| it.log.store_base_snapshot(it.offset, it.producers.clone());
+        in_parallel(truncations, || store)?;
+        let begun = truncations.iter().map(|it| it.log.begin_full_truncation(it.offset, it.leader_epoch));
         Ok(self.context.finish_truncations(begun.collect::<Result<_, _>>()?)?)
     }
 

@@ -1,16 +1,16 @@
 //! The write speed of segments. Pure.
 //!
 //! After a large write, a disk delays the next synchronous write. Producers wait for the synchronous writes of the journal. So segments are
-//! flushed in small pieces with pauses between them, at a few times the journal's speed. There are no pauses if the journal is too fast for
-//! them or nearly full. Segments are then written in large pieces, which a checkpoint flushes. For measurements, see
+//! flushed in small chunks with pauses between them, at a few times the journal's speed. There are no pauses if the journal is too fast for
+//! them or nearly full. Segments are then written in large chunks, which a checkpoint flushes. For measurements, see
 //! `docs/decisions/one-journal-and-a-memory-tail.md`.
 
 use std::time::Duration;
 
-/// The smallest piece if there is time for pauses.
-const PIECE_BYTES: usize = 128 * 1024;
-/// Pieces grow with the load, because each costs a flush.
-const PIECES_PER_SECOND: f64 = 100.0;
+/// The smallest chunk if there is time for pauses.
+const CHUNK_BYTES: usize = 128 * 1024;
+/// Chunks grow with the load, because each costs a flush.
+const CHUNKS_PER_SECOND: f64 = 100.0;
 /// The lowest write speed, in bytes per second.
 const SPEED_MIN: f64 = 40e6;
 /// The write speed of segments, relative to that of the journal.
@@ -37,7 +37,7 @@ impl RingFill {
 
 /// The measured speed of the journal.
 #[derive(Debug, Default)]
-pub(crate) struct Pace {
+pub(crate) struct WriteThrottle {
     since: Duration,
     journal_bytes: u64,
     /// Bytes per second. Follows an increase at once and a decrease slowly.
@@ -45,7 +45,7 @@ pub(crate) struct Pace {
     is_urgent: bool,
 }
 
-impl Pace {
+impl WriteThrottle {
     /// Records how many bytes the journal has written so far and how full it is. `now` is the time of the monotonic clock.
     pub(crate) fn note(&mut self, now: Duration, journal_bytes: u64, fill: RingFill) {
         self.is_urgent = fill.is_nearly_full();
@@ -58,16 +58,16 @@ impl Pace {
         (self.since, self.journal_bytes) = (now, journal_bytes);
     }
 
-    /// Returns the size of the next flushed piece, or `None` if there is no time for pauses.
-    pub(crate) fn piece_bytes(&self) -> Option<usize> {
-        let bytes = PIECE_BYTES.max((self.journal_speed / PIECES_PER_SECOND) as usize);
-        (!self.pause_after(PIECE_BYTES).is_zero()).then_some(bytes)
+    /// Returns the size of the next flushed chunk, or `None` if there is no time for pauses.
+    pub(crate) fn chunk_bytes(&self) -> Option<usize> {
+        let bytes = CHUNK_BYTES.max((self.journal_speed / CHUNKS_PER_SECOND) as usize);
+        (!self.pause_after(CHUNK_BYTES).is_zero()).then_some(bytes)
     }
 
-    /// Returns the pause after a write. It is no longer than the pause after `PIECE_BYTES`.
+    /// Returns the pause after a write. It is no longer than the pause after `CHUNK_BYTES`.
     pub(crate) fn pause_after(&self, bytes: usize) -> Duration {
         let speed = SPEED_MIN.max(self.journal_speed * HEADWAY);
-        let pause = Duration::from_secs_f64(bytes.min(PIECE_BYTES) as f64 / speed);
+        let pause = Duration::from_secs_f64(bytes.min(CHUNK_BYTES) as f64 / speed);
         if self.is_urgent || pause < PAUSE_MIN { Duration::ZERO } else { pause }
     }
 }
@@ -79,15 +79,15 @@ mod tests {
     const MIB: u64 = 1024 * 1024;
     const EMPTY: RingFill = RingFill { used: 0, capacity: 128 * MIB };
 
-    /// The pace after 0.1 s with a journal of this speed.
-    fn at(bytes_a_second: u64) -> Pace {
-        let mut pace = Pace::default();
-        pace.note(Duration::from_millis(100), bytes_a_second / 10, EMPTY);
-        pace
+    /// The throttle after 0.1 s with a journal of this speed.
+    fn at(bytes_a_second: u64) -> WriteThrottle {
+        let mut throttle = WriteThrottle::default();
+        throttle.note(Duration::from_millis(100), bytes_a_second / 10, EMPTY);
+        throttle
     }
 
-    fn bytes_a_second(pace: &Pace) -> f64 {
-        PIECE_BYTES as f64 / pace.pause_after(PIECE_BYTES).as_secs_f64()
+    fn bytes_a_second(throttle: &WriteThrottle) -> f64 {
+        CHUNK_BYTES as f64 / throttle.pause_after(CHUNK_BYTES).as_secs_f64()
     }
 
     #[test]
@@ -98,27 +98,27 @@ mod tests {
 
     #[test]
     fn without_time_for_pauses_writes_are_large() {
-        assert_eq!([0, 50_000_000].map(|speed| at(speed).piece_bytes()), [Some(PIECE_BYTES), Some(500_000)]);
+        assert_eq!([0, 50_000_000].map(|speed| at(speed).chunk_bytes()), [Some(CHUNK_BYTES), Some(500_000)]);
         let fast = at(400_000_000);
-        assert_eq!((fast.pause_after(PIECE_BYTES), fast.piece_bytes()), (Duration::ZERO, None));
+        assert_eq!((fast.pause_after(CHUNK_BYTES), fast.chunk_bytes()), (Duration::ZERO, None));
     }
 
     #[test]
     fn a_nearly_full_journal_leaves_no_time_for_pauses() {
-        let mut pace = at(20_000_000);
-        pace.note(Duration::from_millis(101), 0, RingFill { used: 96 * MIB, ..EMPTY });
-        assert_eq!((pace.pause_after(PIECE_BYTES), pace.piece_bytes()), (Duration::ZERO, None));
-        pace.note(Duration::from_millis(102), 0, RingFill { used: 95 * MIB, ..EMPTY });
-        assert!(pace.pause_after(PIECE_BYTES) > PAUSE_MIN);
+        let mut throttle = at(20_000_000);
+        throttle.note(Duration::from_millis(101), 0, RingFill { used: 96 * MIB, ..EMPTY });
+        assert_eq!((throttle.pause_after(CHUNK_BYTES), throttle.chunk_bytes()), (Duration::ZERO, None));
+        throttle.note(Duration::from_millis(102), 0, RingFill { used: 95 * MIB, ..EMPTY });
+        assert!(throttle.pause_after(CHUNK_BYTES) > PAUSE_MIN);
     }
 
     #[test]
-    fn the_pace_follows_a_lower_speed_after_some_time() {
-        let mut pace = at(400_000_000);
+    fn the_throttle_follows_a_lower_speed_after_some_time() {
+        let mut throttle = at(400_000_000);
         for tenth in 2..40 {
-            pace.note(Duration::from_millis(100 * tenth), 40_000_000, EMPTY);
+            throttle.note(Duration::from_millis(100 * tenth), 40_000_000, EMPTY);
         }
-        assert!(bytes_a_second(&pace) < SPEED_MIN * 1.01);
+        assert!(bytes_a_second(&throttle) < SPEED_MIN * 1.01);
     }
 
     #[test]

@@ -158,9 +158,9 @@ impl Producers {
         producers
     }
 
-    /// Adds a seed without transactions. This state must have recorded all batches from the seed's offset on.
-    pub(crate) fn add_history(&mut self, seed: &[ProducerEntry]) {
-        for (id, history) in Producers::from_snapshot(seed).states {
+    /// Adds a base snapshot without transactions. This state must have recorded all batches from the snapshot's offset on.
+    pub(crate) fn add_history(&mut self, snapshot: &[ProducerEntry]) {
+        for (id, history) in Producers::from_snapshot(snapshot).states {
             self.states.entry(id).and_modify(|state| state.add_history(&history)).or_insert(history);
         }
     }
@@ -188,7 +188,7 @@ impl Producers {
     }
 
     /// Returns all known batches below an offset, as [`sequences_below`] does.
-    pub(crate) fn to_seed(&self, offset: i64) -> Vec<ProducerEntry> {
+    pub(crate) fn to_base_snapshot(&self, offset: i64) -> Vec<ProducerEntry> {
         let mut entries = Vec::from_iter(self.states.iter().flat_map(|(id, state)| state.entries(*id)));
         entries.sort_by_key(|entry| entry.producer_id);
         sequences_below(entries, offset)

@@ -134,7 +134,7 @@ impl ProducerState {
         state
     }
 
-    /// Puts the batches of a seed before the later batches of this state.
+    /// Puts the batches of a base snapshot before the later batches of this state.
     pub(super) fn add_history(&mut self, history: &ProducerState) {
         let Some(last) = history.last().filter(|_| history.epoch >= self.epoch) else { return };
         self.enter_epoch(history.epoch);

@@ -140,7 +140,7 @@ fn a_late_retry_is_a_duplicate_only_if_its_sequence_numbers_are_committed() {
         for number in (1..20).filter(|number| *number != 3) {
             producers.record(&nth(number).header(), None);
         }
-        for entries in [producers.to_full_snapshot(), producers.to_seed(34)] {
+        for entries in [producers.to_full_snapshot(), producers.to_base_snapshot(34)] {
             let loaded = Producers::from_snapshot(&entries);
             let answer =
                 |retry: Batch, end| loaded.check_late_retry(&retry.header(), end).err().map(ProducerError::code);
@@ -154,15 +154,15 @@ fn a_late_retry_is_a_duplicate_only_if_its_sequence_numbers_are_committed() {
 }
 
 #[test]
-fn a_seed_recognizes_the_retry_of_a_transaction_without_opening_it() {
+fn a_base_snapshot_recognizes_the_retry_of_a_transaction_without_opening_it() {
     let retry = || batch(0, 0, 1, 0).transactional();
-    let seeded = Producers::from_snapshot(&sequences_below(after([retry()]).to_full_snapshot(), 1));
-    assert!(matches!(check(&seeded, retry()), Ok(Admission::Duplicate(_))));
-    assert_eq!((seeded.check_old_duplicate(&retry().header()), seeded.first_unstable_offset()), (Ok(()), None));
+    let restored = Producers::from_snapshot(&sequences_below(after([retry()]).to_full_snapshot(), 1));
+    assert!(matches!(check(&restored, retry()), Ok(Admission::Duplicate(_))));
+    assert_eq!((restored.check_old_duplicate(&retry().header()), restored.first_unstable_offset()), (Ok(()), None));
 }
 
 #[test]
-fn a_late_seed_gives_the_state_of_the_whole_log() {
+fn a_late_base_snapshot_gives_the_state_of_the_whole_log() {
     let nth = |number: i32| batch((number / 7) as i16, number % 7, 1, number.into());
     let recorded = |numbers: std::ops::Range<i32>| {
         let mut producers = Producers::default();

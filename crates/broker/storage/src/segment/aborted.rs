@@ -1,29 +1,29 @@
-//! The transaction index of a segment, and its proof.
+//! The transaction index of a segment, and its checksum.
 //!
-//! A missing entry would mean "committed", so a segment uses its index only while it knows that the index is complete. Without a proof, it
+//! A missing entry would mean "committed", so a segment uses its index only while it knows that the index is complete. Without a checksum, it
 //! still appends new entries to the file, because Apache Kafka trusts the file.
 
 use host::OpenMode;
 
 use super::{Segment, SegmentError};
-use crate::files::index_checksum::{self, Digest, LastBatch, TransactionProof};
+use crate::files::index_checksum::{self, Digest, IndexChecksum, LastBatch};
 use crate::files::transaction_index::{self, AbortedTransaction, count_below};
 use crate::files::{is_full, load_whole, names, remove_if_there, store_whole};
 
 /// Whether the entries of an index are all aborted transactions of its segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Trust {
-    /// The proof was not read yet.
+    /// The checksum was not read yet.
     #[default]
     Unchecked,
     /// They are.
-    Proven,
-    /// The proof is missing or wrong.
-    Unproven,
+    Verified,
+    /// The checksum is missing or wrong.
+    Unverified,
     /// The same, and the index waits for its rebuild.
     Queued,
     /// The same, and a damaged batch prevents a rebuild.
-    Unprovable,
+    Unverifiable,
 }
 
 /// The state of a transaction index. The default is that of a file that was not read yet.
@@ -43,14 +43,14 @@ pub(super) struct TransactionIndex {
 impl TransactionIndex {
     /// Returns the index of a segment without batches.
     pub(super) fn empty() -> TransactionIndex {
-        TransactionIndex { trust: Trust::Proven, ..TransactionIndex::default() }
+        TransactionIndex { trust: Trust::Verified, ..TransactionIndex::default() }
     }
 
     /// Continues after the first entries of a file with `file_bytes` bytes.
-    fn after(entries: &[AbortedTransaction], file_bytes: usize, is_proven: bool) -> TransactionIndex {
+    fn after(entries: &[AbortedTransaction], file_bytes: usize, is_verified: bool) -> TransactionIndex {
         let stored = Digest::default().extended(&transaction_index::encode(entries));
         TransactionIndex {
-            trust: if is_proven { Trust::Proven } else { Trust::Unproven },
+            trust: if is_verified { Trust::Verified } else { Trust::Unverified },
             stored,
             recent: Vec::new(),
             end_offset: entries.last().map_or(0, |last| last.last_offset + 1),
@@ -73,11 +73,11 @@ impl Segment {
     /// index is complete. Can block on disk I/O.
     ///
     /// # Errors
-    /// A file cannot be read. A missing or damaged index or proof is no error: the result is `None`.
+    /// A file cannot be read. A missing or damaged index or checksum is no error: the result is `None`.
     pub fn aborted(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
         self.check_sealed_index()?;
         let (stored, recent) = match &self.state.read().transactions {
-            TransactionIndex { trust: Trust::Proven, stored, recent, .. } => (*stored, recent.clone()),
+            TransactionIndex { trust: Trust::Verified, stored, recent, .. } => (*stored, recent.clone()),
             _ => return Ok(None),
         };
         let file = if stored == Digest::default() { Vec::new() } else { self.load(names::TRANSACTION_INDEX)? };
@@ -86,8 +86,8 @@ impl Segment {
         }
         let index = &mut self.state.write().transactions;
         // Otherwise a truncation has changed the file meanwhile.
-        if (index.trust, index.stored) == (Trust::Proven, stored) {
-            index.trust = Trust::Unproven;
+        if (index.trust, index.stored) == (Trust::Verified, stored) {
+            index.trust = Trust::Unverified;
         }
         Ok(None)
     }
@@ -102,25 +102,25 @@ impl Segment {
         is_changed
     }
 
-    /// Stops using the index and writing its proof.
+    /// Stops using the index and writing its checksum.
     pub(crate) fn doubt_index(&self) {
-        self.change_trust(&[Trust::Unchecked, Trust::Proven], Trust::Unproven);
+        self.change_trust(&[Trust::Unchecked, Trust::Verified], Trust::Unverified);
     }
 
-    /// Withdraws the proof, because the batches contradict it.
+    /// Withdraws the checksum, because the batches contradict it.
     pub(crate) fn distrust_index(&self) -> Result<(), SegmentError> {
         let _guard = self.flushing.lock();
         self.doubt_index();
-        self.remove_proof()
+        self.remove_index_checksum()
     }
 
-    /// Returns whether the index lacks a proof, and a rebuild can succeed. Can block on disk I/O.
+    /// Returns whether the index lacks a valid checksum, and a rebuild can succeed. Can block on disk I/O.
     pub(crate) fn needs_rebuild(&self) -> Result<bool, SegmentError> {
         Ok(self.aborted()?.is_none() && !self.is_unprovable())
     }
 
     pub(super) fn is_unprovable(&self) -> bool {
-        self.state.read().transactions.trust == Trust::Unprovable
+        self.state.read().transactions.trust == Trust::Unverifiable
     }
 
     fn check_sealed_index(&self) -> Result<(), SegmentError> {
@@ -132,77 +132,78 @@ impl Segment {
         if is_unchecked() { self.borrow_file(|| self.open_transaction_index(i64::MAX)) } else { Ok(()) }
     }
 
-    /// Reads the index and its proof. The caller must then [append](Segment::append_aborted) all transactions whose markers are at or above
+    /// Reads the index and its checksum. The caller must then [append](Segment::append_aborted) all transactions whose markers are at or above
     /// `appended_from`. Changes no entry of the file, because a crash can follow before the next flush.
     pub(super) fn open_transaction_index(&self, appended_from: i64) -> Result<(), SegmentError> {
         let file = self.load(names::TRANSACTION_INDEX)?;
-        let leaves_no_gap = |TransactionProof { last_batch, .. }: &TransactionProof| {
+        let leaves_no_gap = |IndexChecksum { last_batch, .. }: &IndexChecksum| {
             last_batch.end_position == self.size() || last_batch.end_offset >= appended_from
         };
-        let proven = self.load_proof()?.filter(leaves_no_gap).and_then(|proof| proof.entries.entries_in(&file));
-        let entries = self.decode(proven.unwrap_or(&file));
-        let end_offset = if proven.is_some() { i64::MAX } else { appended_from.min(self.next_offset()) };
-        let is_proven = proven.is_some() || appended_from <= self.base_offset || self.size() == 0;
+        let verified =
+            self.load_index_checksum()?.filter(leaves_no_gap).and_then(|checksum| checksum.entries.entries_in(&file));
+        let entries = self.decode(verified.unwrap_or(&file));
+        let end_offset = if verified.is_some() { i64::MAX } else { appended_from.min(self.next_offset()) };
+        let is_verified = verified.is_some() || appended_from <= self.base_offset || self.size() == 0;
         let kept = &entries[..count_below(&entries, end_offset)];
-        self.state.write().transactions = TransactionIndex::after(kept, file.len(), is_proven);
+        self.state.write().transactions = TransactionIndex::after(kept, file.len(), is_verified);
         Ok(())
     }
 
-    /// Returns the proof if its last batch is in the log file.
-    fn load_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
-        let Some(proof) = self.stored_proof()? else { return Ok(None) };
-        let LastBatch { position, end_position, .. } = proof.last_batch;
+    /// Returns the checksum if its last batch is in the log file.
+    fn load_index_checksum(&self) -> Result<Option<IndexChecksum>, SegmentError> {
+        let Some(checksum) = self.stored_index_checksum()? else { return Ok(None) };
+        let LastBatch { position, end_position, .. } = checksum.last_batch;
         if end_position <= self.size()
-            && self.header_at(position)?.is_ok_and(|header| LastBatch::at(position, &header) == proof.last_batch)
+            && self.header_at(position)?.is_ok_and(|header| LastBatch::at(position, &header) == checksum.last_batch)
         {
-            return Ok(Some(proof));
+            return Ok(Some(checksum));
         }
         if self.writable {
-            self.remove_proof()?;
+            self.remove_index_checksum()?;
         }
         Ok(None)
     }
 
-    /// Returns the size that the log file had when the proof was written.
-    pub(super) fn proven_size(&self) -> Option<u64> {
-        Some(self.stored_proof().ok()??.last_batch.end_position)
+    /// Returns the size that the log file had when the checksum was written.
+    pub(super) fn size_at_checksum(&self) -> Option<u64> {
+        Some(self.stored_index_checksum().ok()??.last_batch.end_position)
     }
 
-    /// Like [`aborted`](Segment::aborted), but also if a hole has taken the last batch, to which the proof refers.
+    /// Like [`aborted`](Segment::aborted), but also if a corrupt range contains the last batch, to which the checksum refers.
     pub(crate) fn aborted_before_damage(&self) -> Result<Option<Vec<AbortedTransaction>>, SegmentError> {
-        let hole = self.findings().and_then(|found| found.holes.last().cloned()).unwrap_or_default();
-        let ends_in_hole = |TransactionProof { last_batch, .. }: &TransactionProof| {
-            let former_size = self.size() + hole.missing_bytes;
-            hole.offsets.contains(&(last_batch.end_offset - 1)) && last_batch.end_position == former_size
+        let range = self.findings().and_then(|found| found.corrupt_ranges.last().cloned()).unwrap_or_default();
+        let ends_in_range = |IndexChecksum { last_batch, .. }: &IndexChecksum| {
+            let former_size = self.size() + range.missing_bytes;
+            range.offsets.contains(&(last_batch.end_offset - 1)) && last_batch.end_position == former_size
         };
-        let Some(proof) = self.stored_proof()?.filter(ends_in_hole) else { return self.aborted() };
-        Ok(proof.entries.entries_in(&self.load(names::TRANSACTION_INDEX)?).map(|entries| self.decode(entries)))
+        let Some(checksum) = self.stored_index_checksum()?.filter(ends_in_range) else { return self.aborted() };
+        Ok(checksum.entries.entries_in(&self.load(names::TRANSACTION_INDEX)?).map(|entries| self.decode(entries)))
     }
 
-    fn stored_proof(&self) -> Result<Option<TransactionProof>, SegmentError> {
-        Ok(index_checksum::decode(&self.load(names::TRANSACTION_PROOF)?, self.partition_dir.stamp).ok())
+    fn stored_index_checksum(&self) -> Result<Option<IndexChecksum>, SegmentError> {
+        Ok(index_checksum::decode(&self.load(names::INDEX_CHECKSUM)?, self.partition_dir.fingerprint).ok())
     }
 
-    /// Returns the offset of the last marker in the index file, with or without a proof.
+    /// Returns the offset of the last marker in the index file, with or without a checksum.
     pub(super) fn last_stored_abort(&self) -> Option<i64> {
         self.decode(&self.load(names::TRANSACTION_INDEX).ok()?).last().map(|last| last.last_offset)
     }
 
-    /// A later append could put an equal batch at the position in the proof, after other batches.
-    fn remove_proof(&self) -> Result<(), SegmentError> {
-        remove_if_there(&*self.partition_dir.disk, &self.path(names::TRANSACTION_PROOF))?;
+    /// A later append could put an equal batch at the position in the checksum file, after other batches.
+    fn remove_index_checksum(&self) -> Result<(), SegmentError> {
+        remove_if_there(&*self.partition_dir.disk, &self.path(names::INDEX_CHECKSUM))?;
         Ok(())
     }
 
     /// Removes the transactions that end at or after an offset. The caller holds `flushing`, and has flushed the index.
     pub(super) fn truncate_aborted(&self, offset: i64) -> Result<(), SegmentError> {
-        self.remove_proof()?;
+        self.remove_index_checksum()?;
         let file = self.load(names::TRANSACTION_INDEX)?;
         let entries = self.decode(&file);
         {
             let index = &mut self.state.write().transactions;
-            let is_proven = index.trust == Trust::Proven && index.stored.entries_in(&file).is_some();
-            *index = TransactionIndex::after(&entries[..count_below(&entries, offset)], file.len(), is_proven);
+            let is_verified = index.trust == Trust::Verified && index.stored.entries_in(&file).is_some();
+            *index = TransactionIndex::after(&entries[..count_below(&entries, offset)], file.len(), is_verified);
         }
         self.flush_entries()
     }
@@ -230,23 +231,23 @@ impl Segment {
         self.flush_aborted().map(|()| missing)
     }
 
-    /// Flushes the new entries, and then writes the proof. The caller holds `flushing`, and no other thread may append.
+    /// Flushes the new entries, and then writes the checksum. The caller holds `flushing`, and no other thread may append.
     pub(super) fn flush_aborted(&self) -> Result<(), SegmentError> {
         self.flush_entries()?;
-        let Some(proof) = self.proof() else { return Ok(()) };
-        let bytes = index_checksum::encode(proof, self.partition_dir.stamp);
-        // The proof needs no flush, and no space on a full disk: without it, the broker rebuilds the index.
-        match self.write_index(names::TRANSACTION_PROOF, 0, &bytes, false) {
-            Err(source) if !is_full(source.kind()) => Err(self.io_error(names::TRANSACTION_PROOF, source)),
+        let Some(checksum) = self.index_checksum() else { return Ok(()) };
+        let bytes = index_checksum::encode(checksum, self.partition_dir.fingerprint);
+        // The checksum needs no flush, and no space on a full disk: without it, the broker rebuilds the index.
+        match self.write_index(names::INDEX_CHECKSUM, 0, &bytes, false) {
+            Err(source) if !is_full(source.kind()) => Err(self.io_error(names::INDEX_CHECKSUM, source)),
             _ => Ok(()),
         }
     }
 
-    fn proof(&self) -> Option<TransactionProof> {
+    fn index_checksum(&self) -> Option<IndexChecksum> {
         let state = self.state.read();
         let last_batch = state.last_batch.filter(|last| last.end_position == state.size)?;
         let TransactionIndex { trust, stored, .. } = state.transactions;
-        (trust == Trust::Proven).then_some(TransactionProof { last_batch, entries: stored })
+        (trust == Trust::Verified).then_some(IndexChecksum { last_batch, entries: stored })
     }
 
     fn flush_entries(&self) -> Result<(), SegmentError> {

@@ -1,4 +1,4 @@
-//! Verifies stored batches that arrive in pieces of any size (pure).
+//! Verifies stored batches that arrive in chunks of any size (pure).
 //!
 //! The CRC of a batch covers neither its length, nor its base offset, nor its leader epoch. So the checker compares them with what the
 //! log knows.
@@ -17,7 +17,7 @@ const WRONG_LENGTH: BatchError =
 
 /// Checks consecutive batches: each CRC matches, the offsets rise, and each leader epoch is the listed one, so that epochs never fall.
 ///
-/// Compaction leaves gaps, so only the next batch reveals a raised offset. Trust no batch before the last piece has passed.
+/// Compaction leaves gaps, so only the next batch reveals a raised offset. Trust no batch before the last chunk has passed.
 #[derive(Clone, Debug)]
 pub struct BatchChecker {
     /// The offsets that later batches can have.
@@ -25,7 +25,7 @@ pub struct BatchChecker {
     epochs: LeaderEpochs,
     /// The bytes of the batches whose header has not passed yet.
     later_bytes: usize,
-    /// The start of a header, if a piece has ended there.
+    /// The start of a header, if a chunk has ended there.
     header: Vec<u8>,
     body: Option<Body>,
 }
@@ -47,20 +47,20 @@ impl BatchChecker {
     ///
     /// # Errors
     /// What is wrong with a batch. The checker is of no further use then.
-    pub fn feed(&mut self, mut piece: &[u8]) -> Result<(), BatchError> {
-        while !piece.is_empty() {
-            piece = match self.body.take() {
-                Some(body) => self.feed_body(body, piece)?,
-                None => self.feed_header(piece)?,
+    pub fn feed(&mut self, mut chunk: &[u8]) -> Result<(), BatchError> {
+        while !chunk.is_empty() {
+            chunk = match self.body.take() {
+                Some(body) => self.feed_body(body, chunk)?,
+                None => self.feed_header(chunk)?,
             };
         }
         Ok(())
     }
 
-    /// Returns the rest of the piece.
-    fn feed_header<'a>(&mut self, piece: &'a [u8]) -> Result<&'a [u8], BatchError> {
+    /// Returns the rest of the chunk.
+    fn feed_header<'a>(&mut self, chunk: &'a [u8]) -> Result<&'a [u8], BatchError> {
         let carried = self.header.len();
-        self.header.extend_from_slice(&piece[..piece.len().min(HEADER_BYTES - carried)]);
+        self.header.extend_from_slice(&chunk[..chunk.len().min(HEADER_BYTES - carried)]);
         let header = match BatchHeader::parse(&self.header) {
             Err(BatchError::Short { .. }) if self.header.len() < self.later_bytes => return Ok(&[]),
             header => header?,
@@ -74,12 +74,12 @@ impl BatchChecker {
         let mut checksum = Checksum::new(&header);
         checksum.update(&self.header[..carried]);
         self.header.clear();
-        self.feed_body(Body { missing_bytes: header.size_in_bytes() - carried, checksum }, piece)
+        self.feed_body(Body { missing_bytes: header.size_in_bytes() - carried, checksum }, chunk)
     }
 
-    /// Returns the rest of the piece.
-    fn feed_body<'a>(&mut self, mut body: Body, piece: &'a [u8]) -> Result<&'a [u8], BatchError> {
-        let (own, rest) = piece.split_at(piece.len().min(body.missing_bytes));
+    /// Returns the rest of the chunk.
+    fn feed_body<'a>(&mut self, mut body: Body, chunk: &'a [u8]) -> Result<&'a [u8], BatchError> {
+        let (own, rest) = chunk.split_at(chunk.len().min(body.missing_bytes));
         body.checksum.update(own);
         body.missing_bytes -= own.len();
         match body.missing_bytes {
@@ -105,16 +105,16 @@ mod tests {
     }
 
     /// Epoch 2 begins at offset 4, and epoch 3 at offset 6.
-    fn passes(bytes: &[u8], offsets: Range<i64>, piece_bytes: usize) -> bool {
+    fn passes(bytes: &[u8], offsets: Range<i64>, chunk_bytes: usize) -> bool {
         let mut epochs = LeaderEpochs::default();
         epochs.assign(2, 4);
         epochs.assign(3, 6);
         let mut checker = BatchChecker::new(bytes.len(), offsets, epochs);
-        bytes.chunks(piece_bytes).all(|piece| checker.feed(piece).is_ok())
+        bytes.chunks(chunk_bytes).all(|chunk| checker.feed(chunk).is_ok())
     }
 
     #[test]
-    fn gaps_old_formats_and_unknown_epochs_pass_in_pieces_of_any_size() {
+    fn gaps_old_formats_and_unknown_epochs_pass_in_chunks_of_any_size() {
         // Format 0, without key and value. It is shorter than the header of a batch.
         let old = [&[0; 11][..], &[14], &0xa7ec6803_u32.to_be_bytes(), &[0, 0], &[0xff; 8]].concat();
         let bytes = [old.clone(), batches(&[(2, 1), (4, 2), (5, -1), (9, 3)])].concat();

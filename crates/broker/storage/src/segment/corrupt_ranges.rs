@@ -1,4 +1,4 @@
-//! Finds the holes of a segment: the ranges whose batches are damaged or missing.
+//! Finds the corrupt ranges of a segment, whose batches are damaged or missing.
 
 use std::io;
 use std::ops::Range;
@@ -20,7 +20,7 @@ const UNREADABLE_BYTES: usize = 1 << 20;
 
 /// The damaged or missing batches between two valid ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Hole {
+pub(crate) struct CorruptRange {
     pub(crate) offsets: Range<i64>,
     /// The damaged bytes in the log file. Empty if the end of the file, or the next segment, is missing.
     pub(crate) positions: Range<u64>,
@@ -28,7 +28,7 @@ pub(crate) struct Hole {
     pub(crate) crc: Option<u32>,
     /// The bytes that the end of the file has lost, as far as the other files of the segment prove it.
     pub(crate) missing_bytes: u64,
-    /// The only batch of the hole, if just its leader epoch is in doubt.
+    /// The only batch of the range, if just its leader epoch is in doubt.
     pub(crate) intact: Option<(BatchHeader, Bytes)>,
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Hole {
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     /// In the order of the file.
-    pub(crate) holes: Vec<Hole>,
+    pub(crate) corrupt_ranges: Vec<CorruptRange>,
     /// Whether valid batches skip offsets, which only compaction causes.
     pub(crate) has_gaps: bool,
     /// Whether adjacent batches share an epoch that the log does not list for them. That is no damage: a later leader had a lower epoch.
@@ -46,30 +46,30 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Returns whether a hole is more than a missing end.
+    /// Returns whether a corrupt range is more than a missing end.
     pub(crate) fn has_damaged_bytes(&self) -> bool {
-        self.holes.iter().any(|hole| !hole.positions.is_empty())
+        self.corrupt_ranges.iter().any(|range| !range.positions.is_empty())
     }
 }
 
 /// A check of the checksums, offsets and leader epochs of all batches, which can pause.
-pub(crate) struct HoleScan {
+pub(crate) struct CorruptionScan {
     positions: Range<u64>,
     /// The offsets after the last valid batch.
     offsets: Range<i64>,
     log_start: i64,
     epochs: LeaderEpochs,
-    /// Whether the position results from a search after the last hole. A record's value can imitate batches, so they count only if they lead
+    /// Whether the position results from a search after the last corrupt range. A record's value can imitate batches, so they count only if they lead
     /// to an index entry or to the end.
     is_guessed: bool,
     findings: Findings,
 }
 
-impl HoleScan {
+impl CorruptionScan {
     /// Expects these offsets in the first `size` bytes.
-    pub(crate) fn new(size: u64, offsets: Range<i64>, log_start: i64) -> HoleScan {
+    pub(crate) fn new(size: u64, offsets: Range<i64>, log_start: i64) -> CorruptionScan {
         let findings = Findings { is_complete: true, ..Findings::default() };
-        HoleScan {
+        CorruptionScan {
             positions: 0..size,
             offsets,
             log_start,
@@ -80,15 +80,15 @@ impl HoleScan {
     }
 
     /// Also expects these leader epochs.
-    pub(crate) fn with_epochs(self, epochs: LeaderEpochs) -> HoleScan {
-        HoleScan { epochs, ..self }
+    pub(crate) fn with_epochs(self, epochs: LeaderEpochs) -> CorruptionScan {
+        CorruptionScan { epochs, ..self }
     }
 
-    /// Continues, and returns the number of checked bytes, or 0 at the end. Bytes that are unreadable twice are a hole.
+    /// Continues, and returns the number of checked bytes, or 0 at the end. Bytes that are unreadable twice are a corrupt range.
     pub(crate) fn step(&mut self, segment: &Segment) -> Result<u64, SegmentError> {
         let start = self.positions.start;
         match self.read(segment).or_else(|_| self.read(segment)) {
-            Err(error) if error.is_damage() => self.add_hole(self.next_indexed(segment), None),
+            Err(error) if error.is_damage() => self.add_corrupt_bytes(self.next_indexed(segment), None),
             read => read?,
         }
         Ok(self.positions.start - start)
@@ -103,11 +103,11 @@ impl HoleScan {
     }
 
     pub(crate) fn finish(&mut self, segment: &Segment) -> Findings {
-        if self.open_hole().is_none() && !self.offsets.is_empty() {
+        if self.open_range().is_none() && !self.offsets.is_empty() {
             self.is_guessed = false;
-            self.add_hole(self.positions.end, None);
+            self.add_corrupt_bytes(self.positions.end, None);
         }
-        if let Some(last) = self.open_hole() {
+        if let Some(last) = self.open_range() {
             last.missing_bytes = segment.missing_bytes(last.offsets.start);
         }
         std::mem::take(&mut self.findings)
@@ -131,7 +131,7 @@ impl HoleScan {
             match (self.fits(&header, &mut batches)?, doubted) {
                 (true, None) => self.add_batch(header, batches.position()),
                 (true, Some(batch)) => self.add_doubted(header, batch),
-                (false, _) => self.add_hole(batches.position(), Some(header.crc)),
+                (false, _) => self.add_corrupt_bytes(batches.position(), Some(header.crc)),
             }
         }
         Ok(())
@@ -147,30 +147,36 @@ impl HoleScan {
 
     fn add_batch(&mut self, header: BatchHeader, end_position: u64) {
         let Range { start, end } = self.offsets;
-        match self.open_hole() {
+        match self.open_range() {
             // A compressed message of an old format does not show where it starts.
-            Some(hole) if header.following(start) != header => {
-                (hole.offsets.end, hole.positions.end) = (header.next_offset().min(end), end_position);
+            Some(range) if header.following(start) != header => {
+                (range.offsets.end, range.positions.end) = (header.next_offset().min(end), end_position);
             }
-            Some(hole) => hole.offsets.end = header.base_offset,
+            Some(range) => range.offsets.end = header.base_offset,
             None => self.findings.has_gaps |= header.following(start).base_offset > start.max(self.log_start),
         }
         (self.positions.start, self.offsets.start) = (end_position, header.next_offset());
     }
 
-    /// Gives a batch with an unexpected leader epoch a hole of its own, unless the previous batch has that epoch too.
+    /// Gives a batch with an unexpected leader epoch a corrupt range of its own, unless the previous batch has that epoch too.
     fn add_doubted(&mut self, header: BatchHeader, batch: Bytes) {
-        let start = if self.open_hole().is_some() { header.base_offset } else { self.offsets.start };
+        let start = if self.open_range().is_some() { header.base_offset } else { self.offsets.start };
         let positions = self.positions.start..self.positions.start + batch.len() as u64;
         self.add_batch(header, positions.end);
-        let shares_epoch = |hole: &mut Hole| {
-            let epoch = hole.intact.as_ref().map(|(previous, _)| previous.partition_leader_epoch);
-            hole.positions.end == positions.start && epoch == Some(header.partition_leader_epoch)
+        let shares_epoch = |range: &mut CorruptRange| {
+            let epoch = range.intact.as_ref().map(|(previous, _)| previous.partition_leader_epoch);
+            range.positions.end == positions.start && epoch == Some(header.partition_leader_epoch)
         };
-        self.findings.has_unlisted_epochs = self.findings.holes.pop_if(shares_epoch).is_some();
+        self.findings.has_unlisted_epochs = self.findings.corrupt_ranges.pop_if(shares_epoch).is_some();
         if !self.findings.has_unlisted_epochs {
             let (offsets, intact) = (start..header.next_offset(), Some((header, batch)));
-            self.findings.holes.push(Hole { offsets, positions, crc: Some(header.crc), missing_bytes: 0, intact });
+            self.findings.corrupt_ranges.push(CorruptRange {
+                offsets,
+                positions,
+                crc: Some(header.crc),
+                missing_bytes: 0,
+                intact,
+            });
         }
     }
 
@@ -181,24 +187,29 @@ impl HoleScan {
         if is_guessed {
             batches.seek_header()?;
         }
-        self.add_hole(batches.position(), header.map(|header| header.crc));
+        self.add_corrupt_bytes(batches.position(), header.map(|header| header.crc));
         self.is_guessed |= is_guessed;
         Ok(())
     }
 
-    /// Adds the bytes up to a position to a hole, which has all remaining offsets until a valid batch follows.
-    fn add_hole(&mut self, end_position: u64, crc: Option<u32>) {
-        let continues = self.is_guessed || self.open_hole().is_some();
-        let new = Hole { offsets: self.offsets.clone(), positions: self.positions.clone(), crc, ..Hole::default() };
-        let mut hole = self.findings.holes.pop_if(|_| continues).unwrap_or(new);
-        (hole.offsets.end, hole.positions.end) = (self.offsets.end, end_position);
-        (self.offsets.start, self.positions.start) = (hole.offsets.start, end_position);
-        self.findings.holes.push(hole);
+    /// Adds the bytes up to a position to a corrupt range, which has all remaining offsets until a valid batch follows.
+    fn add_corrupt_bytes(&mut self, end_position: u64, crc: Option<u32>) {
+        let continues = self.is_guessed || self.open_range().is_some();
+        let new = CorruptRange {
+            offsets: self.offsets.clone(),
+            positions: self.positions.clone(),
+            crc,
+            ..CorruptRange::default()
+        };
+        let mut range = self.findings.corrupt_ranges.pop_if(|_| continues).unwrap_or(new);
+        (range.offsets.end, range.positions.end) = (self.offsets.end, end_position);
+        (self.offsets.start, self.positions.start) = (range.offsets.start, end_position);
+        self.findings.corrupt_ranges.push(range);
     }
 
-    /// Returns the last hole if no valid batch has followed it yet.
-    fn open_hole(&mut self) -> Option<&mut Hole> {
-        self.findings.holes.last_mut().filter(|hole| hole.offsets.start == self.offsets.start)
+    /// Returns the last corrupt range if no valid batch has followed it yet.
+    fn open_range(&mut self) -> Option<&mut CorruptRange> {
+        self.findings.corrupt_ranges.last_mut().filter(|range| range.offsets.start == self.offsets.start)
     }
 }
 
@@ -248,7 +259,7 @@ impl Segment {
         state.unverified_times = 0..state.size;
     }
 
-    /// Ends an inactive segment at the new segment that fills its only hole.
+    /// Ends an inactive segment at the new segment that fills its only corrupt range.
     pub(crate) fn end_at(&self, offset: i64) {
         let mut state = self.state.write();
         (state.next_offset, state.findings) = (offset, Some(Arc::default()));
@@ -256,16 +267,17 @@ impl Segment {
 
     /// Returns whether the record at an offset is in damaged bytes, also below the log start offset.
     pub(crate) fn has_damaged_bytes(&self, offset: i64) -> bool {
-        let has_record = |hole: &Hole| !hole.positions.is_empty() && hole.offsets.contains(&offset);
-        self.findings().is_some_and(|found| found.holes.iter().any(has_record))
+        let has_record = |range: &CorruptRange| !range.positions.is_empty() && range.offsets.contains(&offset);
+        self.findings().is_some_and(|found| found.corrupt_ranges.iter().any(has_record))
     }
 
-    /// Returns the holes with damaged bytes that come last before an offset, and first after it. Reads stay between them.
-    pub(super) fn holes_around(&self, offset: i64) -> [Option<Hole>; 2] {
+    /// Returns the corrupt ranges with damaged bytes that come last before an offset, and first after it. Reads stay between them.
+    pub(super) fn corrupt_ranges_around(&self, offset: i64) -> [Option<CorruptRange>; 2] {
         let state = self.state.read();
-        let mut holes = state.findings.iter().flat_map(|found| &found.holes).filter(|hole| !hole.positions.is_empty());
-        let before = holes.clone().rfind(|hole| hole.offsets.end <= offset);
-        [before.cloned(), holes.find(|hole| hole.offsets.start > offset).cloned()]
+        let mut corrupt_ranges =
+            state.findings.iter().flat_map(|found| &found.corrupt_ranges).filter(|range| !range.positions.is_empty());
+        let before = corrupt_ranges.clone().rfind(|range| range.offsets.end <= offset);
+        [before.cloned(), corrupt_ranges.find(|range| range.offsets.start > offset).cloned()]
     }
 
     /// Passes the batches between two positions to `on_batch`. Fails at a damaged batch. Bypasses the page cache.
@@ -286,21 +298,21 @@ impl Segment {
         Ok(())
     }
 
-    /// Fails if the first batch is in a hole.
+    /// Fails if the first batch is in a corrupt range.
     pub(crate) fn check_start(&self) -> Result<(), SegmentError> {
-        let first = self.findings().and_then(|found| found.holes.first().cloned());
-        first.filter(|hole| hole.positions.contains(&0)).map_or(Ok(()), |hole| Err(self.refusal(&hole)))
+        let first = self.findings().and_then(|found| found.corrupt_ranges.first().cloned());
+        first.filter(|range| range.positions.contains(&0)).map_or(Ok(()), |range| Err(self.refusal(&range)))
     }
 
-    /// Returns the error for a read of a hole.
-    pub(crate) fn refusal(&self, hole: &Hole) -> SegmentError {
-        self.corrupt(hole.positions.start, BatchError::InvalidRecord("the records are damaged or missing"))
+    /// Returns the error for a read of a corrupt range.
+    pub(crate) fn refusal(&self, range: &CorruptRange) -> SegmentError {
+        self.corrupt(range.positions.start, BatchError::InvalidRecord("the records are damaged or missing"))
     }
 
-    /// Returns by how much the log file was shortened, if its batches end at this offset. The proof of the transaction index has the former
-    /// size. An index must confirm it, because Apache Kafka leaves the proof behind when it compacts the segment.
+    /// Returns by how much the log file was shortened, if its batches end at this offset. The checksum file of the transaction index has the former
+    /// size. An index must confirm it, because Apache Kafka leaves that file behind when it compacts the segment.
     pub(crate) fn missing_bytes(&self, end_offset: i64) -> u64 {
-        let missing_bytes = self.proven_size().unwrap_or(0).saturating_sub(self.size());
+        let missing_bytes = self.size_at_checksum().unwrap_or(0).saturating_sub(self.size());
         let by_offset = || self.offset_floor(|_| true).ok()?.map(|entry| self.offset_of(&entry));
         let by_time = || self.time_floor(|_| true).ok()?.map(|entry| self.timestamp_of(&entry).offset);
         let is_indexed = || by_offset().max(by_time()).max(self.last_stored_abort()) >= Some(end_offset);

@@ -38,7 +38,7 @@ use thiserror::Error;
 
 pub(crate) use aborted::Trust;
 pub use checker::BatchChecker;
-pub(crate) use corrupt_ranges::{Findings, Hole, HoleScan};
+pub(crate) use corrupt_ranges::{CorruptRange, CorruptionScan, Findings};
 pub(crate) use file_state::FileState;
 pub(crate) use markers::{MarkerScan, OpenTransactions};
 pub(crate) use neighbors::{MISPLACED, check_count, check_within};
@@ -52,7 +52,7 @@ use crate::files::index_checksum::LastBatch;
 use crate::files::offset_index::OffsetEntry;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::time_index::TimeEntry;
-use crate::files::{Stamp, load_whole, names, remove_if_there};
+use crate::files::{PartitionFingerprint, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
 use ranges::Ranges;
@@ -64,9 +64,9 @@ pub struct PartitionDir {
     pub disk: Arc<dyn Disk>,
     /// Path of the directory.
     pub path: PathBuf,
-    /// The stamp of the partition's proofs and producer snapshots.
-    pub stamp: Stamp,
-    /// Whether the stamp comes from the real topic id. That is unknown if `partition.metadata` is missing.
+    /// The fingerprint of the partition's index checksums and producer snapshots.
+    pub fingerprint: PartitionFingerprint,
+    /// Whether the fingerprint comes from the real topic id. That is unknown if `partition.metadata` is missing.
     pub has_topic_id: bool,
     pub(crate) lacks_history: AtomicBool,
 }
@@ -77,7 +77,7 @@ impl PartitionDir {
         Arc::new(PartitionDir {
             disk,
             path,
-            stamp: Stamp::of(id),
+            fingerprint: PartitionFingerprint::of(id),
             has_topic_id: !id.topic_id.is_zero(),
             lacks_history: false.into(),
         })
@@ -85,12 +85,18 @@ impl PartitionDir {
 
     /// Returns a directory whose topic is unknown.
     pub fn without_topic(disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
-        Arc::new(PartitionDir { disk, path, stamp: Stamp::default(), has_topic_id: false, lacks_history: false.into() })
+        Arc::new(PartitionDir {
+            disk,
+            path,
+            fingerprint: PartitionFingerprint::default(),
+            has_topic_id: false,
+            lacks_history: false.into(),
+        })
     }
 
-    /// Returns the stamp of the producer snapshots. Unlike a proof, a snapshot can hold state that no batch restores.
-    pub(crate) fn snapshot_stamp(&self) -> Option<Stamp> {
-        self.has_topic_id.then_some(self.stamp)
+    /// Returns the fingerprint of the producer snapshots. Unlike an index checksum, a snapshot can hold state that no batch restores.
+    pub(crate) fn snapshot_fingerprint(&self) -> Option<PartitionFingerprint> {
+        self.has_topic_id.then_some(self.fingerprint)
     }
 
     fn file(&self, base_offset: i64, suffix: &str) -> PathBuf {
@@ -100,8 +106,8 @@ impl PartitionDir {
     /// Returns the producer snapshot at an offset, unless it is missing, unreadable or from another partition.
     pub(crate) fn load_snapshot(&self, offset: i64) -> Option<Vec<ProducerEntry>> {
         let bytes = load_whole(&*self.disk, &self.file(offset, names::PRODUCER_SNAPSHOT)).ok()??;
-        let (entries, stamp) = producer_snapshot::decode_stamped(&bytes).ok()?;
-        let is_own = stamp.zip(self.snapshot_stamp()).map(|(stored, own)| stored == own);
+        let (entries, fingerprint) = producer_snapshot::decode_with_fingerprint(&bytes).ok()?;
+        let is_own = fingerprint.zip(self.snapshot_fingerprint()).map(|(stored, own)| stored == own);
         (is_own != Some(false)).then_some(entries)
     }
 }
@@ -396,7 +402,7 @@ impl Segment {
     }
 
     /// Writes the new index entries to the index files, and flushes the files if `sync` is set. Call this before the recovery point
-    /// advances, because a later start uses the indexes below it. The transaction index is always flushed, because its proof follows.
+    /// advances, because a later start uses the indexes below it. The transaction index is always flushed, because its checksum follows.
     /// No other thread may append.
     ///
     /// # Errors

@@ -45,7 +45,7 @@ impl<'a> Ordered<'a> {
         Ok(Ordered { segment, headers, end, end_offset, next_offset: offset, indexed_offset: None })
     }
 
-    /// Reads larger pieces while the batches are small.
+    /// Reads larger chunks while the batches are small.
     pub(super) fn with_read_ahead(self) -> Ordered<'a> {
         Ordered { headers: self.headers.with_read_ahead(), ..self }
     }

@@ -134,10 +134,10 @@ impl Segment {
         offset: i64,
         check: GapCheck,
     ) -> Result<Option<Located>, SegmentError> {
-        let [hole, _] = self.holes_around(offset);
+        let [corrupt, _] = self.corrupt_ranges_around(offset);
         let mut batches =
-            match hole.filter(|hole| start.is_none_or(|entry| u64::from(entry.position) < hole.positions.end)) {
-                Some(hole) => Ordered::at_batch(self, hole.positions.end.min(end), hole.offsets.end, end)?,
+            match corrupt.filter(|range| start.is_none_or(|entry| u64::from(entry.position) < range.positions.end)) {
+                Some(range) => Ordered::at_batch(self, range.positions.end.min(end), range.offsets.end, end)?,
                 None => Ordered::at_entry(self, start, end)?,
             };
         let (mut previous, mut found) = (None, None);
@@ -172,8 +172,9 @@ impl Segment {
     ) -> Result<Option<SegmentRange>, SegmentError> {
         let truncations = self.resume.truncations();
         // Read both only once, because an append or a truncation can change them during the read.
-        let [_, hole] = self.holes_around(offset.max(self.base_offset));
-        let (size, next_offset) = hole.map_or_else(|| self.extent(), |hole| (hole.positions.start, hole.offsets.start));
+        let [_, corrupt] = self.corrupt_ranges_around(offset.max(self.base_offset));
+        let (size, next_offset) =
+            corrupt.map_or_else(|| self.extent(), |range| (range.positions.start, range.offsets.start));
         let Some((position, base_offset)) = self.begin(offset, size)?.filter(|(_, first)| *first < limit) else {
             return Ok(None);
         };
@@ -252,13 +253,13 @@ impl Segment {
     ///
     /// # Errors
     /// Those of [`locate`](Segment::locate). Also `Corrupt` if the search passes a damaged batch, or cannot decode a matching one within
-    /// `inflated_bytes_max`.
+    /// `decompressed_bytes_max`.
     pub fn find_timestamp(
         &self,
         timestamp: i64,
         from_offset: i64,
         end_position: u64,
-        inflated_bytes_max: usize,
+        decompressed_bytes_max: usize,
     ) -> Result<Option<FoundTimestamp>, SegmentError> {
         let Some(start) = self.start_for_time(timestamp, from_offset, end_position)? else {
             return Ok(None);
@@ -278,7 +279,7 @@ impl Segment {
                 continue;
             }
             let wanted = |record: &Record| record.timestamp >= timestamp && record.offset >= from_offset;
-            if let Some(record) = self.find_record(position, &header, inflated_bytes_max, wanted)? {
+            if let Some(record) = self.find_record(position, &header, decompressed_bytes_max, wanted)? {
                 let (timestamp, offset) = (record.timestamp, record.offset);
                 let leader_epoch = header.partition_leader_epoch;
                 return Ok(Some(FoundTimestamp { timestamp, offset, leader_epoch }));
@@ -317,13 +318,13 @@ impl Segment {
         &self,
         position: u64,
         header: &BatchHeader,
-        inflated_bytes_max: usize,
+        decompressed_bytes_max: usize,
         wanted: impl Fn(&Record) -> bool,
     ) -> Result<Option<Record>, SegmentError> {
         let corrupt = |source| self.corrupt(position, source);
         let batch = self.read(position, header.size_in_bytes())?;
         verify(&batch).map_err(corrupt)?;
-        for record in records(&batch, inflated_bytes_max).map_err(corrupt)? {
+        for record in records(&batch, decompressed_bytes_max).map_err(corrupt)? {
             let record = record.map_err(corrupt)?;
             if wanted(&record) {
                 return Ok(Some(record));
@@ -393,9 +394,11 @@ impl Segment {
         }
         // Otherwise each search would read up to the damage again.
         if let Some(found) = self.findings().filter(|found| found.has_damaged_bytes()) {
-            let mut holes = found.holes.iter().filter(|hole| hole.intact.is_none() && hole.offsets.end > from_offset);
-            let hole = holes.find(|hole| hole.positions.start < positions.end && positions.start < hole.positions.end);
-            return hole.map_or(Ok(()), |hole| Err(self.refusal(hole)));
+            let mut corrupt_ranges =
+                found.corrupt_ranges.iter().filter(|range| range.intact.is_none() && range.offsets.end > from_offset);
+            let corrupt = corrupt_ranges
+                .find(|range| range.positions.start < positions.end && positions.start < range.positions.end);
+            return corrupt.map_or(Ok(()), |range| Err(self.refusal(range)));
         }
         let mut headers = Headers::new(self, positions.start, positions.end.min(self.size()))?;
         while let Some((position, header)) = headers.next()? {

@@ -78,7 +78,7 @@ impl Segment {
     /// flushed, and the batches after them. Calls `verified` with each of the remaining batches, in order.
     ///
     /// # Errors
-    /// `NoSpaceToSave` if the disk is too full for the valid batches after the cut: the log file keeps them. `Io` or `Index` if a file
+    /// `NoSpaceToSave` if the disk is too full for the valid batches after the damage: the log file keeps them. `Io` or `Index` if a file
     /// cannot be read or written. Another call repeats the recovery.
     pub fn recover<'a>(
         partition_dir: Arc<PartitionDir>,
@@ -185,9 +185,9 @@ impl Segment {
             // Zeros in place of flushed batches are damage.
             let is_reserved = self.next_offset() >= flushed_below && self.has_zeros_at(end, len)?;
             recovery.truncated_bytes = if is_reserved { 0 } else { len - end };
-            // Without a recovery point, the zeros can also be a hole in flushed batches.
-            let may_be_hole = !is_reserved || self.next_offset() < complete_below;
-            if may_be_hole || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
+            // Without a recovery point, the zeros can also be damage in flushed batches.
+            let may_be_damage = !is_reserved || self.next_offset() < complete_below;
+            if may_be_damage || batches.bytes(RESERVED_BYTES_MIN)?.iter().any(|byte| *byte != 0) {
                 recovery.saved_bytes = self.save_rest(end, len, journalled)?;
             }
             self.truncate_log(end)?;
@@ -324,8 +324,8 @@ impl Segment {
         let file = self.log_file()?;
         self.resume.forget();
         self.state.write().findings = None;
-        let cut = file.set_len(len).and_then(|()| file.sync_data());
-        cut.map_err(|source| self.io_error(names::LOG, source))
+        let truncated = file.set_len(len).and_then(|()| file.sync_data());
+        truncated.map_err(|source| self.io_error(names::LOG, source))
     }
 
     /// Removes offset and time index entries at or above an offset, and those beyond the end of the log. Also removes entries that do not
@@ -385,7 +385,7 @@ impl Segment {
 
     pub(super) fn truncate_file(&self, suffix: &str, len: u64) -> Result<(), SegmentError> {
         let opened = self.partition_dir.disk.open(&self.path(suffix), OpenMode::ReadWrite);
-        let cut = opened.and_then(|file| file.set_len(len));
-        cut.map_err(|source| self.io_error(suffix, source))
+        let truncated = opened.and_then(|file| file.set_len(len));
+        truncated.map_err(|source| self.io_error(suffix, source))
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_END, verify};
 
-use super::corrupt_ranges::HoleScan;
+use super::corrupt_ranges::CorruptionScan;
 use super::neighbors::Neighbors;
 use super::{Segment, SegmentError};
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
@@ -80,7 +80,7 @@ impl<'a> Headers<'a> {
         Ok(Headers { window: Window::new(segment, end, HEADERS_BYTES)?, position, reads_ahead: false })
     }
 
-    /// Reads larger pieces while the batches are small.
+    /// Reads larger chunks while the batches are small.
     pub(super) fn with_read_ahead(self) -> Headers<'a> {
         Headers { reads_ahead: true, ..self }
     }
@@ -307,7 +307,7 @@ impl<'a> Verified<'a> {
 
 impl Segment {
     /// Adds the leader epochs of all readable batches. Corrects a flipped epoch, which would replace the epochs of other batches. If damage
-    /// hides later batches, reads the batches between the holes, and takes the epochs within a hole from `former`.
+    /// hides later batches, reads the batches between the corrupt ranges, and takes the epochs within such a range from `former`.
     pub(crate) fn add_epochs(&self, epochs: &mut LeaderEpochs, former: &[EpochStart]) -> Result<(), SegmentError> {
         let (size, end_offset) = self.extent();
         // A damaged length can lead to bytes that only resemble a header.
@@ -316,21 +316,21 @@ impl Segment {
             *epochs = unverified;
             return Ok(());
         }
-        let mut scan = HoleScan::new(size, self.base_offset..end_offset, self.base_offset);
+        let mut scan = CorruptionScan::new(size, self.base_offset..end_offset, self.base_offset);
         while scan.step(self)? > 0 {}
         let mut position = 0;
-        for hole in scan.finish(self).holes {
-            self.add_epochs_within(position..hole.positions.start, epochs)?;
-            if let Ok(first) = self.header_at(hole.positions.start)?
-                && hole.offsets.contains(&first.base_offset)
+        for range in scan.finish(self).corrupt_ranges {
+            self.add_epochs_within(position..range.positions.start, epochs)?;
+            if let Ok(first) = self.header_at(range.positions.start)?
+                && range.offsets.contains(&first.base_offset)
                 && epochs.latest().is_none_or(|latest| latest.epoch < first.partition_leader_epoch)
             {
                 epochs.assign(first.partition_leader_epoch, first.base_offset);
             }
-            for start in former.iter().filter(|start| hole.offsets.contains(&start.start_offset)) {
+            for start in former.iter().filter(|start| range.offsets.contains(&start.start_offset)) {
                 epochs.assign(start.epoch, start.start_offset);
             }
-            position = hole.positions.end;
+            position = range.positions.end;
         }
         self.add_epochs_within(position..size, epochs).map(drop)
     }

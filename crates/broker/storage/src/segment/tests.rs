@@ -440,7 +440,7 @@ fn aborted_transactions_survive_flushes_and_are_truncated_with_the_log() {
     assert_eq!(segment.aborted().unwrap(), Some((0..6).map(entry).collect()));
     segment.truncate(9, INTERVAL).unwrap();
     assert_eq!(segment.aborted().unwrap(), Some((0..3).map(entry).collect()));
-    assert_eq!(bench.recover(0, 4).0.aborted().unwrap(), None, "a truncation removes the proof");
+    assert_eq!(bench.recover(0, 4).0.aborted().unwrap(), None, "a truncation removes the checksum");
     segment.flush_indexes(true).unwrap();
     let (recovered, _) = bench.recover(0, 4);
     (1..3).for_each(|n| recovered.append_aborted(entry(n)));

@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, BatchHeader, end_txn_marker};
 use sim::Schedule;
-use storage::{AppendError, AppendInfo, Log, LogDir, LogDirOptions, Origin, Position};
+use storage::{AppendError, AppendInfo, Log, LogDir, LogDirOptions, Origin, PendingAppend};
 
 use crate::support::*;
 
@@ -72,18 +72,18 @@ impl Appends {
         builder.append(NOW_MS, Some(&self.calls.to_be_bytes()), Some(&vec![1; value_bytes]), &[]).build()
     }
 
-    fn append(&mut self, value_bytes: usize) -> Result<Position, AppendError> {
+    fn append(&mut self, value_bytes: usize) -> Result<PendingAppend, AppendError> {
         let batch = self.next_batch(value_bytes);
         let header = header(&batch);
         let origin = if header.is_control() { Origin::Coordinator } else { Origin::Client };
-        let position = match self.source {
+        let pending = match self.source {
             Source::Leader => self.log.append_fetched(batch, info().leader_epoch)?,
-            _ => self.log.append(batch, AppendInfo { origin, ..info() })?.position,
+            _ => self.log.append(batch, AppendInfo { origin, ..info() })?.pending,
         };
         self.accepted += 1;
         let outcomes = self.outcomes.clone();
-        position.when_acknowledged(Box::new(move |outcome| outcomes.lock().push((header.crc, outcome.is_ok()))));
-        Ok(position)
+        pending.when_acknowledged(Box::new(move |outcome| outcomes.lock().push((header.crc, outcome.is_ok()))));
+        Ok(pending)
     }
 
     /// Frees the disk, and waits until the log acknowledges an append again.
@@ -91,7 +91,7 @@ impl Appends {
         self.disk.heal();
         let is_acknowledged = (0..1_000).any(|_| {
             threads::sleep(Duration::from_millis(10));
-            self.append(100).is_ok_and(|position| position.wait().is_ok())
+            self.append(100).is_ok_and(|pending| pending.wait().is_ok())
         });
         assert!(is_acknowledged, "seed {}: appends still fail", self.seed);
     }

@@ -79,14 +79,14 @@ fn the_epoch_survives_a_power_failure_at_any_step_of_a_deletion_or_a_truncation(
         let (dir, _) = open(&disk, 1).unwrap();
         store(&dir, 7);
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..3).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        (0..3).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap());
         dir.checkpoint().and_then(|()| dir.store_high_watermarks()).unwrap();
         log.become_follower(99).unwrap();
         disk.cut_power_after(step, 0);
         match kind {
             0 => drop(dir.delete_log(&log.id().topic_partition())),
             1 => drop(log.truncate(1, 99)),
-            _ => drop(log.restart_at(1, 99)),
+            _ => drop(log.truncate_fully_and_start_at(1, 99)),
         }
         disk.lose_power(&SeededRandom::new(step));
         drop((dir, log));
@@ -112,7 +112,7 @@ fn an_empty_log_keeps_its_start_although_the_journal_has_the_deletion_of_its_pre
         let create = || dir.create_log(&id("t", 0), small_segments()).unwrap();
         dir.delete_log(&create().id().topic_partition()).unwrap();
         create().become_follower(1).unwrap();
-        create().restart_at(50, 1).unwrap();
+        create().truncate_fully_and_start_at(50, 1).unwrap();
     });
     let (dir, _) = open(&disk, 2).unwrap();
     assert_eq!((dir.broker_epoch(), dir.logs().first().map(|log| log.log_end_offset())), (7, Some(50)));
@@ -134,7 +134,7 @@ fn the_epoch_is_lost_with_a_removed_or_shortened_log_also_for_later_starts() {
         for (damage, expected) in [remove, shorten, |_: &SimDisk| Ok(())].into_iter().zip([-1, -1, 7]) {
             let disk = crashed(|dir| {
                 let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-                log.append(batch(0, 1, 10), info()).unwrap().position.wait().unwrap();
+                log.append(batch(0, 1, 10), info()).unwrap().pending.wait().unwrap();
                 end(dir).unwrap();
             });
             damage(&disk).unwrap();

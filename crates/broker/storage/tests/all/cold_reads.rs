@@ -62,16 +62,16 @@ impl TestDirectory {
     }
 
     /// Appends a batch while journal writes are blocked.
-    fn append_slowly(&self) -> (storage::Position, Hold) {
+    fn append_slowly(&self) -> (storage::PendingAppend, Hold) {
         let hold = self.disk.hold_writes(JOURNAL);
         let appended = self.new.append(batch(1, 1, 100), info()).expect("the append succeeds");
         wait_until("the journal is written", || hold.is_reached());
-        (appended.position, hold)
+        (appended.pending, hold)
     }
 }
 
 impl OldData {
-    /// Reads all data in pieces, of which the simulated page cache lacks some.
+    /// Reads all data in chunks, of which the simulated page cache lacks some.
     fn read(&self) -> Vec<u8> {
         let end = self.position + self.len as u64;
         let read = |at: u64| self.pages.read(at..end.min(at + 10_000)).expect("it exists");
@@ -110,10 +110,10 @@ fn reads_finish_while_the_journal_is_slow() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
     for _ in 0..3 {
-        let (position, hold) = directory.append_slowly();
+        let (pending, hold) = directory.append_slowly();
         directory.clock.advance(Duration::from_millis(100));
         drop(hold);
-        position.wait().expect("the disk works");
+        pending.wait().expect("the disk works");
     }
     assert!(old.read() == old.expected());
 }
@@ -123,19 +123,19 @@ fn reads_do_not_wait_for_a_blocked_journal() {
     let directory = TestDirectory::start();
     let old = directory.old_data();
     let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
-    appended.position.wait().expect("the disk works");
-    let (position, hold) = directory.append_slowly();
+    appended.pending.wait().expect("the disk works");
+    let (pending, hold) = directory.append_slowly();
     assert!(old.read() == old.expected());
-    assert_eq!(position.outcome().map(|outcome| outcome.is_ok()), None);
+    assert_eq!(pending.outcome().map(|outcome| outcome.is_ok()), None);
     drop(hold);
-    position.wait().expect("the disk works");
+    pending.wait().expect("the disk works");
 }
 
 #[sim::test]
 fn several_readers_make_progress_while_records_are_appended() {
     let directory = TestDirectory::start();
     let appended = directory.new.append(batch(0, 1, 100), info()).expect("the append succeeds");
-    appended.position.wait().expect("the disk works");
+    appended.pending.wait().expect("the disk works");
     let expected = directory.old_data().expected();
     let start = |old: OldData| host::threads::spawn("reader", move || old.read()).expect("a thread");
     for reader in [(); 4].map(|()| start(directory.old_data())) {

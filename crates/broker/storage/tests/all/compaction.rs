@@ -350,7 +350,7 @@ fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
         for _ in 0..30 {
             let builder = protocol::records::BatchBuilder::new(0, Compression::None);
             let batch = builder.append(NOW_MS, Some(b"key"), Some(&[0; 100]), &[]).build();
-            running.log.append(batch, storage::AppendInfo { leader_epoch, ..info() }).unwrap().position.wait().unwrap();
+            running.log.append(batch, storage::AppendInfo { leader_epoch, ..info() }).unwrap().pending.wait().unwrap();
         }
     }
     running.dir.checkpoint().unwrap();
@@ -359,7 +359,7 @@ fn the_batches_of_a_cleaned_log_show_where_each_leader_epoch_begins() {
     for start in [10, 40, 59, 60, 70] {
         let copy = running.dir.create_log(&id("copy", start as i32), compacted()).unwrap();
         copy.become_follower(7).unwrap();
-        copy.restart_at(start, 7).unwrap();
+        copy.truncate_fully_and_start_at(start, 7).unwrap();
         for (_, batch) in read_all(&running.log, start) {
             copy.append_fetched(batch, 7).unwrap().wait().unwrap();
         }

@@ -75,7 +75,7 @@ fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
     assert_eq!(unreadable(&running.clean_all()), [(5, 1)]);
     fill(&running, 100..200);
     assert_eq!(running.clean_all().len(), 1);
-    assert_eq!(running.log.holes().pop(), Some(5..6));
+    assert_eq!(running.log.corrupt_ranges().pop(), Some(5..6));
     let bytes = log_bytes(&disk);
     assert_eq!(read(&disk, FIRST), damaged);
     assert!(!holds(&bytes, b"value-0030") && !holds(&bytes, b"value-0100"));
@@ -236,7 +236,7 @@ fn a_start_without_snapshots_keeps_the_start_of_an_epoch_whose_first_records_are
     let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     let append = |leader_epoch, key: &[u8]| {
         let batch = BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(key), Some(&[0; 500]), &[]).build();
-        running.log.append(batch, AppendInfo { leader_epoch, ..info() }).unwrap().position.wait().unwrap();
+        running.log.append(batch, AppendInfo { leader_epoch, ..info() }).unwrap().pending.wait().unwrap();
     };
     append(3, b"kept");
     running.log.become_leader(4).unwrap();
@@ -289,8 +289,7 @@ fn compaction_relies_on_no_marker_that_a_power_failure_can_remove() {
         let disk = SimDisk::new();
         let running = RunningLog::open(&disk, 1, NOW_MS, settings());
         running.log.update_config(storage::LogConfig { ack_from_memory: true, ..compacted() });
-        let append =
-            |batch, origin| running.log.append(batch, AppendInfo { origin, ..info() }).unwrap().position.wait();
+        let append = |batch, origin| running.log.append(batch, AppendInfo { origin, ..info() }).unwrap().pending.wait();
         let plain = || BatchBuilder::new(0, Compression::None);
         for builder in [plain(), plain().producer(1, 0, 0).transactional()] {
             append(builder.append(NOW_MS, Some(b"key"), Some(b"value"), &[]).build(), Origin::Client).unwrap();

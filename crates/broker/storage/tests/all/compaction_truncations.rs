@@ -47,8 +47,8 @@ fn open_at(disk: &SimDisk, path: &str) -> (Arc<LogDir>, Arc<Log>) {
 
 fn append_batches(follower: &Arc<Log>, batches: &[(i64, bytes::Bytes)]) {
     for (_, batch) in batches {
-        let position = follower.append_fetched(batch.clone(), info().leader_epoch).expect("the batch follows");
-        position.wait().expect("the disk works");
+        let pending = follower.append_fetched(batch.clone(), info().leader_epoch).expect("the batch follows");
+        pending.wait().expect("the disk works");
     }
 }
 
@@ -128,7 +128,7 @@ fn the_copy_in_another_directory_also_receives_the_missing_keys() {
 
         let batches = &read_all(&filled(&SimDisk::new()).log, 0)[..20];
         log.become_follower(info().leader_epoch).unwrap();
-        log.restart_at(0, info().leader_epoch).unwrap();
+        log.truncate_fully_and_start_at(0, info().leader_epoch).unwrap();
         append_batches(&log, batches);
         let (_dir, log) = if crashes {
             disk.kill();

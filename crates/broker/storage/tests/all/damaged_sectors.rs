@@ -37,7 +37,7 @@ fn killed(sizes: &[usize]) -> (SimDisk, Vec<(i64, Bytes)>) {
     dir.store_broker_epoch().expect("the disk works");
     let log = dir.lead_log(&id("t", 0), LogConfig::default()).expect("the disk works");
     for (number, size) in (0..).zip(sizes) {
-        log.append(batch(number, 1, *size), info()).expect("it is valid").position.wait().expect("the disk works");
+        log.append(batch(number, 1, *size), info()).expect("it is valid").pending.wait().expect("the disk works");
         // Simulated time passes only when all threads are idle.
         threads::sleep(Duration::from_millis(1));
     }

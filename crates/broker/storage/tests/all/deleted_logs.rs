@@ -10,7 +10,7 @@ use crate::support::*;
 fn all_reads_of_a_deleted_log_report_the_deletion() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    (0..30).for_each(|number| log.append(batch(number, 2, 700), info()).unwrap().position.wait().unwrap());
+    (0..30).for_each(|number| log.append(batch(number, 2, 700), info()).unwrap().pending.wait().unwrap());
     dir.checkpoint().unwrap();
     dir.delete_log(&id("t", 0).topic_partition()).unwrap();
     let request = ReadRequest { offset: 0, max_bytes: 1_000, min_one_batch: true, up_to: ReadLimit::LastStable };
@@ -29,7 +29,7 @@ fn a_deletion_in_the_journal_of_an_earlier_run_does_not_delete_a_new_log() {
     for seed in 1..3 {
         let (dir, _) = open_with_large_writes(&disk, seed, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        log.append(batch(seed, 1, 700), info()).unwrap().position.wait().unwrap();
+        log.append(batch(seed, 1, 700), info()).unwrap().pending.wait().unwrap();
         if seed == 1 {
             dir.delete_log(&id("t", 0).topic_partition()).unwrap();
         }

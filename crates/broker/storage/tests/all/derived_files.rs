@@ -51,8 +51,8 @@ fn answers(log: &Log) -> Answers {
         let (header, batch) = protocol::records::Batches::new(&run).next().expect("it exists").expect("it is whole");
         (header.base_offset, Bytes::copy_from_slice(batch))
     };
-    let mut reads = read_all(log, log.log_start_offset());
-    reads.extend((log.log_start_offset()..log.log_end_offset()).map(first_batch));
+    let mut reads = read_all(log, log.local_log_start_offset());
+    reads.extend((log.local_log_start_offset()..log.log_end_offset()).map(first_batch));
     Answers {
         reads,
         by_timestamp: timestamps.map(|spec| log.offset_for_timestamp(spec).expect("the log is intact")).collect(),
@@ -82,7 +82,7 @@ fn append(log: &Arc<Log>, number: i64) {
         _ => (builder.append(timestamp, None, Some(&[1; 300]), &[]).build(), Origin::Client),
     };
     let appended = log.append(batch, AppendInfo { leader_epoch, origin, ..info() }).expect("the batch is valid");
-    appended.position.wait().expect("the disk works");
+    appended.pending.wait().expect("the disk works");
 }
 
 fn open_dir(disk: &SimDisk) -> Arc<LogDir> {
@@ -210,7 +210,7 @@ fn deleted_records_stay_deleted_if_a_crash_follows_a_start_without_recovery_poin
     assert!(disk.exists(&recovery_points));
     disk.kill();
     disk.heal();
-    assert_eq!(open_dir(&disk).log(&log.id().topic_partition()).unwrap().log_start_offset(), LOG_START);
+    assert_eq!(open_dir(&disk).log(&log.id().topic_partition()).unwrap().local_log_start_offset(), LOG_START);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::messages::ErasureEntry;
 use protocol::records::{BatchBuilder, Batches, ErasedRecords, key_hash, records, set_base_offset_and_epoch};
-use storage::{ErasedTopic, ErasureError, Log, LogDir, Offer, OffsetSpec};
+use storage::{ErasedTopic, ErasureError, Log, LogDir, OffsetSpec, RepairResponse};
 
 use crate::compaction_support::{compacted, file_names, read_records};
 use crate::support::*;
@@ -36,7 +36,7 @@ fn opened(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
 fn filled(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
     let (dir, log) = opened(disk);
     for base in (0..END).step_by(3) {
-        log.append(batch_at(base), info()).expect("it is valid").position.wait().expect("the disk works");
+        log.append(batch_at(base), info()).expect("it is valid").pending.wait().expect("the disk works");
     }
     (dir, log)
 }
@@ -86,7 +86,9 @@ fn records_are_hidden_at_once_and_then_leave_the_files_in_all_codecs() {
     dir.checkpoint().unwrap();
     hide(&dir, &offsets.map(entry));
     assert_eq!((unreadable(&log), unstored(&disk)), (offsets.to_vec(), vec![]));
-    assert!(matches!(log.offer(0), Ok(Offer::Batches(offered)) if offsets_in(&offered).starts_with(&[3, 5, 7])));
+    assert!(
+        matches!(log.read_for_repair(0), Ok(RepairResponse::Batches(received)) if offsets_in(&received).starts_with(&[3, 5, 7]))
+    );
     erase(&dir, &offsets.map(entry)).unwrap();
     dir.set_erased(BTreeMap::new());
     assert_eq!((unreadable(&log), unstored(&disk)), (offsets.to_vec(), offsets.to_vec()));
@@ -118,7 +120,7 @@ fn a_log_that_starts_within_an_unwritten_batch_erases_the_records_before_its_sta
     let (_, last_batch) = read_all(&leader, 0).pop().unwrap();
     let (dir, log) = opened(&disk);
     log.become_follower(3).unwrap();
-    log.restart_at(178, 3).unwrap();
+    log.truncate_fully_and_start_at(178, 3).unwrap();
     dir.close().unwrap();
     drop((dir, log));
     let (dir, _) = open_with_large_writes(&disk, 2, usize::MAX).unwrap();
@@ -231,7 +233,7 @@ fn a_missing_segment_behind_an_erased_record_is_still_a_hole() {
     disk.remove_file(&Path::new(DIR).join("t-0").join(&segments[1])).unwrap();
     let (_dir, log) = opened(&disk);
     log.scans().iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
-    assert_eq!(log.holes().len(), 1);
+    assert_eq!(log.corrupt_ranges().len(), 1);
 }
 
 #[sim::test]

@@ -84,7 +84,7 @@ fn an_export_starts_inside_a_deleted_batch_and_ends_with_the_leadership() {
 fn an_export_names_a_transaction_that_spans_it_without_a_record() {
     let (dir, log) = stored(&SimDisk::new(), &small_segments(), &[], 0);
     let append = |batch| {
-        log.append(batch, AppendInfo { origin: Origin::Coordinator, ..info() }).unwrap().position.wait().unwrap()
+        log.append(batch, AppendInfo { origin: Origin::Coordinator, ..info() }).unwrap().pending.wait().unwrap()
     };
     append(
         BatchBuilder::new(0, Compression::None)
@@ -108,7 +108,7 @@ fn an_export_names_a_transaction_that_spans_it_without_a_record() {
 fn a_new_log_exports_its_batches_before_it_has_a_segment() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    log.append(batch(0, 2, 10), info()).unwrap().position.wait().unwrap();
+    log.append(batch(0, 2, 10), info()).unwrap().pending.wait().unwrap();
     assert_eq!(log.parts_from(0).unwrap(), []);
     assert_eq!(log.export(0..2, info().leader_epoch).read().unwrap(), Some(read_all(&log, 0).remove(0).1));
 }

@@ -99,11 +99,7 @@ impl Stopped {
 
 fn append(log: &Arc<Log>, numbers: std::ops::Range<u64>, value_bytes: usize) {
     for number in numbers {
-        log.append(batch(number, 2, value_bytes), info())
-            .expect("it is valid")
-            .position
-            .wait()
-            .expect("the disk works");
+        log.append(batch(number, 2, value_bytes), info()).expect("it is valid").pending.wait().expect("the disk works");
     }
 }
 
@@ -355,7 +351,7 @@ fn a_read_in_a_gap_at_the_end_of_the_segments_continues_in_memory() {
     // Compaction removes the last batch of the first segment. The second segment is empty.
     let compacted: Vec<u8> = stopped.batches[..3].iter().flat_map(|(_, batch)| batch.to_vec()).collect();
     store_whole(&stopped.disk, &stopped.log_files(names::LOG)[0], &compacted).unwrap();
-    stopped.disk.remove_file(&stopped.log_files(names::TRANSACTION_PROOF)[0]).unwrap();
+    stopped.disk.remove_file(&stopped.log_files(names::INDEX_CHECKSUM)[0]).unwrap();
     let (_dir, log, _) = stopped.start();
     log.become_leader(info().leader_epoch).unwrap();
     append(&log, 5..6, 10);
@@ -378,7 +374,7 @@ fn recovery_keeps_the_gaps_between_compacted_segments_without_any_checkpoint_fil
 }
 
 #[sim::test]
-fn recovery_without_a_recovery_point_saves_the_batches_after_a_hole_of_zeros() {
+fn recovery_without_a_recovery_point_saves_the_batches_after_a_range_of_zeros() {
     let stopped = Stopped::after(id("t", 0), |dir, log| {
         log.update_config(storage::LogConfig::default());
         append(log, 0..6, 10_000);
@@ -488,7 +484,7 @@ fn recovery_keeps_any_epoch_that_the_journal_confirms() {
         dir.checkpoint().unwrap();
         let leader_epoch = info().leader_epoch + (1 << 20);
         log.become_leader(leader_epoch).unwrap();
-        log.append(batch(1, 2, 10), storage::AppendInfo { leader_epoch, ..info() }).unwrap().position.wait().unwrap();
+        log.append(batch(1, 2, 10), storage::AppendInfo { leader_epoch, ..info() }).unwrap().pending.wait().unwrap();
     });
     // The batch has reached its segment too.
     let segment = stopped.disk.open(&stopped.log_files(names::LOG)[0], OpenMode::Existing).unwrap();

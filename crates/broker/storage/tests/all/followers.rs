@@ -30,7 +30,7 @@ fn follower(dir: &LogDir, leader_epoch: i32) -> Arc<Log> {
 }
 
 fn stored(log: &Log) -> Vec<Bytes> {
-    read_all(log, log.log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
+    read_all(log, log.local_log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
 }
 
 #[sim::test]
@@ -50,7 +50,9 @@ fn only_the_leader_appends_and_only_in_its_current_leader_epoch() {
     log.become_follower(4).unwrap();
     assert_eq!([append(3), append(4)], [Err(ErrorCode::FencedLeaderEpoch), Err(ErrorCode::NotLeaderOrFollower)]);
     assert_eq!([fetch(3), fetch(4)], [Some(ErrorCode::FencedLeaderEpoch), None]);
-    assert!(log.become_leader(3).is_err() && log.truncate(0, 3).is_err() && log.restart_at(0, 5).is_err());
+    assert!(
+        log.become_leader(3).is_err() && log.truncate(0, 3).is_err() && log.truncate_fully_and_start_at(0, 5).is_err()
+    );
     assert_eq!(log.log_end_offset(), 3);
 }
 
@@ -77,8 +79,8 @@ fn a_follower_stores_the_batches_of_its_leader_unchanged() {
     // Compaction has removed the batches in between.
     let batches = [fetched(0, 0, 1), fetched(1, 2, 3), fetched(2, 10, 3)];
     let incomplete = &fetched(3, 12, 3)[..70];
-    let position = log.append_fetched([&batches.concat()[..], incomplete].concat().into(), 5).unwrap();
-    position.wait().unwrap();
+    let pending = log.append_fetched([&batches.concat()[..], incomplete].concat().into(), 5).unwrap();
+    pending.wait().unwrap();
     assert_eq!((stored(&log), log.log_end_offset()), (batches.to_vec(), 12));
     // The leader has a newer epoch than this replica knows.
     log.append_fetched([fetched(3, 12, 5), fetched(4, 14, 6)].concat().into(), 5).unwrap().wait().unwrap();
@@ -129,7 +131,7 @@ fn no_bytes_from_the_leader_cause_a_panic() {
         bytes.truncate(random.below(2 * bytes.len() as u64) as usize);
         let _ = log.append_fetched(bytes.into(), 5);
         if random.below(50) == 0 {
-            log.restart_at(random.below(1_000) as i64, 5).unwrap();
+            log.truncate_fully_and_start_at(random.below(1_000) as i64, 5).unwrap();
         }
     }
     dir.checkpoint().unwrap();
@@ -155,22 +157,22 @@ fn the_high_watermark_of_a_follower_follows_its_leader_up_to_its_own_records_on_
     log.become_leader(6).unwrap();
     assert_eq!(log.high_watermark(), 4, "the leader has no followers");
     log.become_follower(7).unwrap();
-    log.restart_at(100, 7).unwrap();
-    assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (100, 100, 100));
+    log.truncate_fully_and_start_at(100, 7).unwrap();
+    assert_eq!((log.local_log_start_offset(), log.high_watermark(), log.log_end_offset()), (100, 100, 100));
 }
 
 #[sim::test]
 fn a_log_can_start_again_within_a_batch_of_its_leader() {
-    for (closes, has_seed) in [(false, false), (true, false), (false, true), (true, true)] {
+    for (closes, has_base_snapshot) in [(false, false), (true, false), (false, true), (true, true)] {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = follower(&dir, 5);
         (0..20).for_each(|number| drop(log.append_fetched(fetched(number, number as i64 * 2, 1), 5).unwrap()));
-        if has_seed {
+        if has_base_snapshot {
             let entry = storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() };
-            log.store_seed(1_001, vec![entry]).unwrap();
+            log.store_base_snapshot(1_001, vec![entry]).unwrap();
         }
-        log.restart_at(1_001, 5).unwrap();
+        log.truncate_fully_and_start_at(1_001, 5).unwrap();
         if closes {
             dir.close().unwrap()
         } else {
@@ -179,7 +181,7 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
         drop((dir, log));
         let (dir, _) = open(&disk, 2).unwrap();
         let log = follower(&dir, 5);
-        assert_eq!((log.log_start_offset(), log.log_end_offset()), (1_001, 1_001), "closed: {closes}");
+        assert_eq!((log.local_log_start_offset(), log.log_end_offset()), (1_001, 1_001), "closed: {closes}");
         let batches = [fetched(500, 1_000, 2), fetched(501, 1_002, 2)];
         log.append_fetched(batches.concat().into(), 5).unwrap().wait().unwrap();
         dir.checkpoint().unwrap();
@@ -187,8 +189,8 @@ fn a_log_can_start_again_within_a_batch_of_its_leader() {
         drop((dir, log));
         let (dir, _) = open(&disk, 3).unwrap();
         let log = follower(&dir, 5);
-        assert_eq!((log.log_start_offset(), stored(&log)), (1_001, batches.to_vec()), "closed: {closes}");
-        assert_eq!(log.has_producer(77), has_seed, "closed: {closes}");
+        assert_eq!((log.local_log_start_offset(), stored(&log)), (1_001, batches.to_vec()), "closed: {closes}");
+        assert_eq!(log.has_producer(77), has_base_snapshot, "closed: {closes}");
     }
 }
 
@@ -202,11 +204,11 @@ fn a_full_follower_deletes_its_obsolete_records_to_store_its_seed() {
     let bytes = log.size_bytes();
     disk.fail_writes(".seed", std::io::ErrorKind::StorageFull);
     let seed = vec![storage::ProducerEntry { producer_id: 77, current_txn_first_offset: -1, ..Default::default() }];
-    assert!(log.prepare_restart(1_000, seed.clone()).unwrap_err().is_disk_full());
+    assert!(log.prepare_full_truncation(1_000, seed.clone()).unwrap_err().is_disk_full());
     assert!(log.size_bytes() < bytes);
     disk.heal();
-    log.prepare_restart(1_000, seed).unwrap();
-    log.restart_at(1_000, 1).unwrap();
+    log.prepare_full_truncation(1_000, seed).unwrap();
+    log.truncate_fully_and_start_at(1_000, 1).unwrap();
     disk.lose_power(&SeededRandom::new(1));
     drop((dir, log));
     let (dir, _) = open(&disk, 2).unwrap();
@@ -216,15 +218,15 @@ fn a_full_follower_deletes_its_obsolete_records_to_store_its_seed() {
 #[sim::test]
 fn a_witness_keeps_the_batches_behind_many_uncommitted_ones_through_a_power_failure() {
     let (source, _) = open(&SimDisk::new(), 1).unwrap();
-    let seed = long_follower(&source).0.seed_at(4).unwrap();
-    assert_eq!(Vec::from_iter(seed.iter().map(|entry| entry.last_offset)), [1, 3]);
+    let snapshot = long_follower(&source).0.base_snapshot_at(4).unwrap();
+    assert_eq!(Vec::from_iter(snapshot.iter().map(|entry| entry.last_offset)), [1, 3]);
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
-    follower(&dir, 5).store_history(seed.clone()).unwrap();
+    follower(&dir, 5).store_history(snapshot.clone()).unwrap();
     disk.lose_power(&SeededRandom::new(1));
     drop(dir);
     let (dir, _) = open(&disk, 2).unwrap();
-    assert_eq!(follower(&dir, 5).seed_at(4).unwrap(), seed);
+    assert_eq!(follower(&dir, 5).base_snapshot_at(4).unwrap(), snapshot);
 }
 
 #[sim::test]
@@ -261,7 +263,7 @@ fn recovery_keeps_a_segment_that_starts_after_a_gap() {
         drop((dir, log));
         let (dir, _) = open(&disk, 2).unwrap();
         let log = follower(&dir, 5);
-        assert_eq!((log.log_start_offset(), stored(&log)), (0, batches), "{ack_from_memory}, {gap}");
+        assert_eq!((log.local_log_start_offset(), stored(&log)), (0, batches), "{ack_from_memory}, {gap}");
     }
 }
 
@@ -304,8 +306,8 @@ fn impossible_offsets_of_the_leader_change_nothing() {
     let log = follower(&dir, 5);
     let batches = append_at(&log, &[0]);
     log.truncate(-1, 5).unwrap_err();
-    log.restart_at(-1, 5).unwrap_err();
-    log.restart_at(i64::MAX, 5).unwrap_err();
+    log.truncate_fully_and_start_at(-1, 5).unwrap_err();
+    log.truncate_fully_and_start_at(i64::MAX, 5).unwrap_err();
     log.append_fetched(fetched(0, i64::MAX - 2, 1), 5).unwrap_err();
     assert_eq!(stored(&log), batches);
 }
@@ -331,7 +333,7 @@ fn the_epoch_of_a_leader_remains_if_its_first_append_is_lost() {
     let (dir, _) = open(&disk, 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     disk.fail_writes("yeoul.journal", std::io::ErrorKind::StorageFull);
-    log.append(batch(1, 1, 10), info()).unwrap().position.wait().unwrap_err();
+    log.append(batch(1, 1, 10), info()).unwrap().pending.wait().unwrap_err();
     disk.heal();
     dir.checkpoint().unwrap();
     assert_eq!(log.end_offset_for_epoch(3), Some((3, 0)));
@@ -360,7 +362,7 @@ fn a_deletion_during_a_truncation_keeps_the_log_start_offset_within_the_log() {
         let deletion = host::threads::spawn("deletion", move || drop(same.advance_log_start(4))).unwrap();
         log.truncate(2, 5).unwrap();
         deletion.join().unwrap();
-        assert!(log.log_start_offset() <= 2 && log.log_end_offset() == 2, "seed {seed}: {log:?}");
+        assert!(log.local_log_start_offset() <= 2 && log.log_end_offset() == 2, "seed {seed}: {log:?}");
     };
     (0..60).for_each(|seed| sim::Schedule::run(seed, 2, || run(seed)));
 }
@@ -390,7 +392,7 @@ fn a_segment_that_rolls_after_a_checkpoint_has_no_zeros_at_its_end() {
         let config = LogConfig { ack_from_memory: true, segment_bytes: 100_000, ..small_segments() };
         let log = dir.lead_log(&id("t", 0), config).unwrap();
         for value_bytes in [40_000, 1_000, 90_000] {
-            log.append(batch(0, 1, value_bytes), info()).unwrap().position.wait().unwrap();
+            log.append(batch(0, 1, value_bytes), info()).unwrap().pending.wait().unwrap();
             dir.checkpoint().unwrap();
         }
         dir.close().unwrap();
@@ -534,7 +536,7 @@ fn saved_records_survive_their_truncation_new_records_and_a_power_failure() {
         dir.checkpoint().unwrap();
         disk.lose_power(&SeededRandom::new(1));
         drop(dir);
-        assert_eq!(open(&disk, 2).unwrap().0.cut_record_dirs().len(), 1);
+        assert_eq!(open(&disk, 2).unwrap().0.quarantine_dirs().len(), 1);
         assert!(saved_bytes(&disk) == batches[offset as usize / 2..].concat(), "from offset {offset}");
     }
 }
@@ -546,12 +548,12 @@ fn saved_records_stay_for_seven_days_after_their_replica_is_in_sync() {
     let dir = open();
     dir.save_before_truncation(&long_follower(&dir).0, 10).unwrap();
     clock.advance(30 * day);
-    dir.expire_cut_records(|_, _| true);
+    dir.expire_quarantined_records(|_, _| true);
     dir.close().unwrap();
     let dir = open();
     for (days, stays) in [(7, true), (1, false)] {
         clock.advance(days * day);
-        dir.expire_cut_records(|_, _| false);
+        dir.expire_quarantined_records(|_, _| false);
         assert_eq!(!disk.files(".saved").is_empty(), stays);
     }
 }
@@ -562,15 +564,15 @@ fn the_saved_log_of_a_new_copy_is_complete_and_is_no_problem() {
     let (dir, _) = open(&disk, 1).unwrap();
     let (log, batches) = long_follower(&dir);
     dir.save_before_new_copy(&log).unwrap();
-    log.restart_at(0, 1).unwrap();
+    log.truncate_fully_and_start_at(0, 1).unwrap();
     log.append_fetched(fetched(999, 0, 1), 1).unwrap().wait().unwrap();
     dir.close().unwrap();
-    assert!(open(&disk, 2).unwrap().0.cut_record_dirs().is_empty());
+    assert!(open(&disk, 2).unwrap().0.quarantine_dirs().is_empty());
     assert!(saved_bytes(&disk) == batches.concat());
 }
 
 #[sim::test]
-fn a_copy_of_cut_records_never_fills_the_disk() {
+fn a_copy_of_quarantined_records_never_fills_the_disk() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
     let (log, _) = long_follower(&dir);

@@ -31,7 +31,7 @@ fn stopped() -> SimDisk {
         let log = dir.lead_log(&id(topic, 0), small_segments()).expect("the disk works");
         for number in 0..BATCHES {
             let appended = log.append(batch(number, 2, 400), info()).expect("the append succeeds");
-            appended.position.wait().expect("the disk works");
+            appended.pending.wait().expect("the disk works");
         }
     }
     dir.close().expect("the disk works");
@@ -101,12 +101,12 @@ fn a_new_topic_inherits_no_offsets_from_an_unopened_log_of_the_same_name() {
         dir.rename_strays(&[new.topic_partition()]).unwrap();
     }
     let log = dir.lead_log(&new, small_segments()).unwrap();
-    (0..8).for_each(|number| log.append(batch(number, 2, 10), info()).unwrap().position.wait().unwrap());
+    (0..8).for_each(|number| log.append(batch(number, 2, 10), info()).unwrap().pending.wait().unwrap());
     disk.kill();
     drop((dir, log));
     let (dir, _) = open(&disk, 4).unwrap();
     let log = dir.lead_log(&new, small_segments()).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 16));
+    assert_eq!((log.local_log_start_offset(), log.log_end_offset()), (0, 16));
     assert_eq!(read_all(&log, 0).len(), 8);
     assert!(!disk.files("-stray").is_empty());
 }

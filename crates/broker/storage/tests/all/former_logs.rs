@@ -23,7 +23,7 @@ const END: i64 = 30;
 fn fill(dir: &LogDir, id: &TopicIdPartition) -> Arc<Log> {
     let log = dir.lead_log(id, small_segments()).expect("the disk works");
     for number in 100..115 {
-        log.append(batch(number, 2, 700), info()).expect("it is valid").position.wait().expect("the disk works");
+        log.append(batch(number, 2, 700), info()).expect("it is valid").pending.wait().expect("the disk works");
     }
     dir.checkpoint().expect("the disk works");
     log

@@ -50,7 +50,7 @@ fn logs(dir: &LogDir, old: LogConfig) -> (Arc<Log>, Arc<Log>) {
 /// Appends a batch, and returns whether it is on disk.
 fn append(log: &Arc<Log>, batch: Bytes) -> bool {
     let appended = log.append(batch, info());
-    appended.is_ok_and(|appended| appended.position.wait().is_ok())
+    appended.is_ok_and(|appended| appended.pending.wait().is_ok())
 }
 
 impl Full {
@@ -207,7 +207,7 @@ fn a_replica_that_returns_to_a_full_disk_inherits_nothing_from_its_deleted_log()
         disk.kill();
         disk.heal();
         let log = open_with_large(&disk, 2).lead_log(&old, small_segments()).expect("there is space");
-        assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, i64::from(has_record)), "{full_files:?}");
+        assert_eq!((log.local_log_start_offset(), log.log_end_offset()), (0, i64::from(has_record)), "{full_files:?}");
     }
 }
 
@@ -245,7 +245,7 @@ fn a_log_without_a_role_expires_only_committed_records() {
     let dir = try_open(&disk, &clock, 2).unwrap();
     let log = dir.create_log(&id("t", 0), keeping(None, Some(0))).unwrap();
     dir.apply_retention().unwrap();
-    assert_eq!(log.log_start_offset(), 2);
+    assert_eq!(log.local_log_start_offset(), 2);
 }
 
 #[sim::test]

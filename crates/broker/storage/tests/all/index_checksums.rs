@@ -9,10 +9,10 @@ use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, end_txn_marker};
-use storage::files::index_checksum::{self, TransactionProof};
+use storage::files::index_checksum::{self, IndexChecksum};
 use storage::files::producer_snapshot;
 use storage::files::transaction_index::ENTRY_BYTES;
-use storage::files::{Stamp, load_whole, names, store_whole};
+use storage::files::{PartitionFingerprint, load_whole, names, store_whole};
 use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
 
 use crate::compaction_support;
@@ -32,7 +32,7 @@ fn start(disk: &SimDisk) -> RunningLog {
 
 fn append(log: &Arc<Log>, batch: Bytes) {
     let appended = log.append(batch, AppendInfo { origin: Origin::Coordinator, ..info() }).expect("the disk works");
-    appended.position.wait().expect("the disk works");
+    appended.pending.wait().expect("the disk works");
 }
 
 /// Each round has a record that commits, a record of the same key that aborts, and their markers.
@@ -67,7 +67,7 @@ fn fetch(log: &Log, offset: i64, max_bytes: usize) -> Result<(Vec<i64>, i64), Re
 
 /// Checks that a consumer receives exactly the committed records, from each offset on.
 fn check_consumers(log: &Log, context: &str) {
-    for offset in log.log_start_offset()..log.log_end_offset() {
+    for offset in log.local_log_start_offset()..log.log_end_offset() {
         let (delivered, end) = fetch(log, offset, offset as usize * 7 % 500).expect(context);
         let committed: Vec<_> = (offset..end).filter(|offset| offset % 4 == 0).collect();
         assert_eq!(delivered, committed, "{context}, from offset {offset}");
@@ -108,8 +108,7 @@ fn damage_all(disk: &SimDisk, suffix: &str, damage: Damage) {
 
 #[test]
 fn a_damaged_index_exposes_no_record_and_is_rebuilt() {
-    let lost_too: [&[&str]; 3] =
-        [&[], &[names::TRANSACTION_PROOF], &[names::TRANSACTION_PROOF, names::PRODUCER_SNAPSHOT]];
+    let lost_too: [&[&str]; 3] = [&[], &[names::INDEX_CHECKSUM], &[names::INDEX_CHECKSUM, names::PRODUCER_SNAPSHOT]];
     for (number, damage) in [remove as Damage, flip_a_bit, shorten].into_iter().enumerate() {
         for (lost, is_running) in lost_too.into_iter().flat_map(|lost| [(lost, false), (lost, true)]) {
             scheduled(move |disk| {
@@ -130,7 +129,7 @@ fn a_damaged_index_exposes_no_record_and_is_rebuilt() {
 }
 
 #[test]
-fn a_proof_spares_the_scan_after_a_shutdown_a_kill_and_a_compaction() {
+fn an_index_checksum_spares_the_scan_after_a_shutdown_a_kill_and_a_compaction() {
     scheduled(|disk| {
         fill_and_close(disk);
         let running = start(disk);
@@ -151,22 +150,22 @@ fn a_proof_spares_the_scan_after_a_shutdown_a_kill_and_a_compaction() {
 }
 
 #[test]
-fn a_read_without_a_proof_needs_no_segment_beyond_its_markers() {
+fn a_read_without_an_index_checksum_needs_no_segment_beyond_its_markers() {
     scheduled(|disk| {
         fill_and_close(disk);
-        damage_all(disk, names::TRANSACTION_PROOF, remove);
+        damage_all(disk, names::INDEX_CHECKSUM, remove);
         let running = start(disk);
         for later in &files(disk, names::LOG)[1..] {
             disk.fail_reads(later.to_str().unwrap(), ErrorKind::Other);
         }
         assert_eq!(fetch(&running.log, 0, 200).unwrap(), (vec![0], 2));
-        wait_until("the first segment has a proof", || !files(disk, names::TRANSACTION_PROOF).is_empty());
+        wait_until("the first segment has a checksum", || !files(disk, names::INDEX_CHECKSUM).is_empty());
         assert!(running.dir.failure().is_none());
     });
 }
 
 #[test]
-fn a_proof_fails_after_another_broker_has_replaced_the_last_batch() {
+fn an_index_checksum_fails_after_another_broker_has_replaced_the_last_batch() {
     scheduled(|disk| {
         let running = start(disk);
         fill(&running.log, 0..1);
@@ -183,7 +182,7 @@ fn a_proof_fails_after_another_broker_has_replaced_the_last_batch() {
 
 #[test]
 fn the_files_of_another_partition_expose_no_record() {
-    let all = [names::PRODUCER_SNAPSHOT, names::TRANSACTION_PROOF, names::TRANSACTION_INDEX];
+    let all = [names::PRODUCER_SNAPSHOT, names::INDEX_CHECKSUM, names::TRANSACTION_INDEX];
     for copied in [&all[..1], &all[1..], &all] {
         let copied = copied.to_vec();
         scheduled(move |disk| {
@@ -207,8 +206,8 @@ fn the_files_of_another_partition_expose_no_record() {
 }
 
 /// Leaves the files as Apache Kafka writes them, with changed producer snapshots.
-fn remove_stamps(disk: &SimDisk) {
-    damage_all(disk, names::TRANSACTION_PROOF, remove);
+fn remove_fingerprints(disk: &SimDisk) {
+    damage_all(disk, names::INDEX_CHECKSUM, remove);
     for path in files(disk, names::PRODUCER_SNAPSHOT) {
         let entries = producer_snapshot::decode(&load(disk, &path)).expect("it is intact");
         producer_snapshot::store(disk, &path, entries).expect("the disk works");
@@ -220,7 +219,7 @@ fn the_snapshots_of_kafka_give_the_same_indexes() {
     scheduled(|disk| {
         fill_and_close(disk);
         let intact = indexes(disk);
-        remove_stamps(disk);
+        remove_fingerprints(disk);
         damage_all(disk, names::TRANSACTION_INDEX, remove);
         let running = start(disk);
         // The later indexes are rebuilt first, so that no earlier scan knows their open transactions.
@@ -231,7 +230,7 @@ fn the_snapshots_of_kafka_give_the_same_indexes() {
         check_consumers(&running.log, "after the rebuild");
         assert_eq!(indexes(disk), intact);
         running.dir.close().unwrap();
-        check_consumers(&start(disk).log, "with proofs");
+        check_consumers(&start(disk).log, "with checksums");
     });
 }
 
@@ -241,13 +240,13 @@ fn append_plain_records(running: &RunningLog) {
     (0..20).for_each(|_| running.append(&mut Default::default(), Compression::None, &rows));
 }
 
-/// Stops the log, and starts it with snapshots that have no stamp.
-fn restart_unstamped(disk: &SimDisk, running: RunningLog, closes: bool) -> RunningLog {
+/// Stops the log, and starts it with snapshots that have no fingerprint.
+fn restart_without_fingerprints(disk: &SimDisk, running: RunningLog, closes: bool) -> RunningLog {
     append_plain_records(&running);
     if closes { running.dir.close() } else { running.dir.checkpoint() }.expect("the disk works");
     disk.kill();
     drop(running);
-    remove_stamps(disk);
+    remove_fingerprints(disk);
     start(disk)
 }
 
@@ -255,7 +254,7 @@ fn restart_unstamped(disk: &SimDisk, running: RunningLog, closes: bool) -> Runni
 fn a_snapshot_of_kafka_keeps_its_open_transaction() {
     for closes in [false, true] {
         scheduled(move |disk| {
-            let running = restart_unstamped(disk, start_with_open_transaction(disk), closes);
+            let running = restart_without_fingerprints(disk, start_with_open_transaction(disk), closes);
             assert_eq!(running.log.last_stable_offset(), 1);
             append(&running.log, end_txn_marker(NOW_MS, 3, 0, false, 0));
             assert_eq!(fetch(&running.log, 1, 1).unwrap(), (vec![], 2));
@@ -267,23 +266,23 @@ fn a_snapshot_of_kafka_keeps_its_open_transaction() {
 fn a_snapshot_of_kafka_spares_a_rebuild_the_earlier_segments() {
     scheduled(|disk| {
         fill_and_close(disk);
-        remove_stamps(disk);
+        remove_fingerprints(disk);
         disk.fail_reads(files(disk, names::LOG)[0].to_str().unwrap(), ErrorKind::Other);
         let running = start(disk);
         fetch(&running.log, running.log.log_end_offset() - 1, 1).unwrap();
-        wait_until("the last segment has a proof", || files(disk, names::TRANSACTION_PROOF).len() == 1);
+        wait_until("the last segment has a checksum", || files(disk, names::INDEX_CHECKSUM).len() == 1);
     });
 }
 
 #[test]
-fn a_cleaner_that_stops_cancels_its_proof() {
+fn a_cleaner_that_stops_cancels_its_verification() {
     scheduled(|disk| {
         fill_and_close(disk);
-        remove_stamps(disk);
+        remove_fingerprints(disk);
         let running = start(disk);
         running.cleaner.stop();
         assert!(running.cleaner.clean_filthiest().is_none());
-        assert_eq!(files(disk, names::TRANSACTION_PROOF), [] as [PathBuf; 0]);
+        assert_eq!(files(disk, names::INDEX_CHECKSUM), [] as [PathBuf; 0]);
     });
 }
 
@@ -295,7 +294,7 @@ fn kafkas_own_snapshots_keep_their_producers_and_neither_a_start_nor_new_records
         append_plain_records(&running);
         let (producers, end) = (running.log.producers(), running.log.log_end_offset());
         running.dir.close().unwrap();
-        remove_stamps(disk);
+        remove_fingerprints(disk);
         disk.fail_reads(files(disk, names::LOG)[0].to_str().unwrap(), ErrorKind::Other);
         let running = start(disk);
         assert_eq!(running.log.producers(), producers);
@@ -313,12 +312,12 @@ fn remove_first_segment(disk: &SimDisk) {
 }
 
 #[test]
-fn a_start_removes_the_proofs_of_segments_that_another_broker_has_deleted() {
+fn a_start_removes_the_index_checksums_of_segments_that_another_broker_has_deleted() {
     scheduled(|disk| {
         fill_and_close(disk);
         remove_first_segment(disk);
         check_consumers(&start(disk).log, "without the first segment");
-        assert_eq!(files(disk, names::TRANSACTION_PROOF).len(), files(disk, names::LOG).len());
+        assert_eq!(files(disk, names::INDEX_CHECKSUM).len(), files(disk, names::LOG).len());
     });
 }
 
@@ -374,7 +373,7 @@ fn a_short_write_to_the_index_loses_no_entry() {
     });
 }
 
-/// Apache Kafka reads the index without the proof, so the file must stay complete too.
+/// Apache Kafka reads the index without the checksum, so the file must stay complete too.
 #[test]
 fn a_kill_after_a_recovery_loses_no_entry() {
     for (seed, changes) in (0..4).flat_map(|seed| (0..12).map(move |changes| (seed, changes))) {
@@ -416,14 +415,14 @@ fn compaction_without_an_index_keeps_the_committed_values() {
 }
 
 #[test]
-fn compaction_stops_at_a_marker_that_contradicts_a_proof() {
+fn compaction_stops_at_a_marker_that_contradicts_an_index_checksum() {
     scheduled(|disk| {
         fill_and_close(disk);
-        damage_all(disk, names::TRANSACTION_PROOF, |disk, path| {
-            let stamp = Stamp::of(&id("t", 0));
-            let proof = index_checksum::decode(&load(disk, path), stamp).unwrap();
-            let wrong = TransactionProof { entries: Default::default(), ..proof };
-            store_whole(disk, path, &index_checksum::encode(wrong, stamp)).unwrap();
+        damage_all(disk, names::INDEX_CHECKSUM, |disk, path| {
+            let fingerprint = PartitionFingerprint::of(&id("t", 0));
+            let checksum = index_checksum::decode(&load(disk, path), fingerprint).unwrap();
+            let wrong = IndexChecksum { entries: Default::default(), ..checksum };
+            store_whole(disk, path, &index_checksum::encode(wrong, fingerprint)).unwrap();
         });
         let running = start(disk);
         assert!(running.cleaner.clean_filthiest().is_none());
@@ -504,15 +503,15 @@ fn snapshots_around_last_segment(disk: &SimDisk) -> (Vec<PathBuf>, Vec<PathBuf>)
 
 /// Apache Kafka keeps the snapshots of the segments that it compacts.
 #[test]
-fn a_stamped_snapshot_reopens_no_transaction_that_kafka_has_compacted_away() {
+fn a_snapshot_with_a_fingerprint_reopens_no_transaction_that_kafka_has_compacted_away() {
     for (is_newest_too, has_retention) in [(false, false), (true, false), (true, true)] {
         scheduled(move |disk| {
             let running = start_with_open_transaction(disk);
             let open = running.log.oldest_open_transaction().unwrap();
-            let outdated = producer_snapshot::encode(vec![open], Some(Stamp::of(&id("t", 0))));
+            let outdated = producer_snapshot::encode(vec![open], Some(PartitionFingerprint::of(&id("t", 0))));
             end_and_expire(&running);
             running.dir.close().unwrap();
-            remove_stamps(disk);
+            remove_fingerprints(disk);
             let (compacted, newer) = snapshots_around_last_segment(disk);
             compacted.iter().for_each(|path| store_whole(disk, path, &outdated).unwrap());
             if is_newest_too {
@@ -534,7 +533,7 @@ fn an_export_waits_for_the_rebuild_of_a_damaged_index() {
         damage_all(disk, names::TRANSACTION_INDEX, shorten);
         let running = start(disk);
         let aborted = || running.log.export(0..40, info().leader_epoch).aborted();
-        assert!(matches!(aborted(), Err(storage::ExportError::Unproven)));
+        assert!(matches!(aborted(), Err(storage::ExportError::Unverified)));
         wait_until("the indexes are rebuilt", || aborted().is_ok());
         assert_eq!(aborted().unwrap().len(), 10);
     });

@@ -39,13 +39,13 @@ fn append_and_kill(disk: &SimDisk, random: &SeededRandom) -> Acknowledged {
             acknowledged.insert((partition, appended.base_offset), bytes);
             // Otherwise, the journal rarely has a turn before the next append, and nearly all frames have several entries.
             sleep(Duration::from_millis(random.below(2)));
-            last = Some(appended.position);
+            last = Some(appended.pending);
         }
         last.expect("at least one was appended").wait().expect("the disk works");
     }
     // Damage to the last write looks like a torn write, so add one that is not checked.
     let last = logs[0].append(batch(99, 1, 10), info()).expect("the disk works");
-    last.position.wait().expect("the disk works");
+    last.pending.wait().expect("the disk works");
     disk.kill();
     acknowledged
 }
@@ -148,7 +148,7 @@ fn append_more(dir: &Arc<LogDir>) {
     for partition in 0..LOGS {
         let log = dir.lead_log(&id("t", partition), small_segments()).expect("the disk works");
         let appended = log.append(batch(7, 1, 10), info()).expect("the disk works");
-        appended.position.wait().expect("the disk works");
+        appended.pending.wait().expect("the disk works");
     }
 }
 
@@ -213,7 +213,7 @@ fn the_journal_corrects_the_header_fields_that_the_crc_of_a_batch_omits() {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap());
         let acknowledged = read_all(&log, 0);
         disk.kill();
         drop((log, dir));

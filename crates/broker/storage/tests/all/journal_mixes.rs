@@ -73,7 +73,7 @@ fn append(dir: &LogDir, mix: &Mix, random: &SeededRandom, context: &str) -> Vec<
         let sent = Sent { log, number, record_bytes, base_offset: appended.base_offset };
         let sender = sender.clone();
         let answer = move |result: Result<(), _>| drop(sender.send((sent, result)));
-        appended.position.when_acknowledged(Box::new(answer));
+        appended.pending.when_acknowledged(Box::new(answer));
     }
     let wait = |number| {
         let answer = acknowledged.recv_timeout(PATIENCE);
@@ -142,7 +142,7 @@ fn a_record_that_is_larger_than_the_journal_does_not_block_later_ones() {
     for (number, record_bytes) in [900_000, 900_000, 900_000, 10_000_000, 100].into_iter().enumerate() {
         let appended = log.append(batch(number as u64, 1, record_bytes), info()).unwrap();
         let (sender, answer) = channel();
-        appended.position.when_acknowledged(Box::new(move |result| drop(sender.send(result))));
+        appended.pending.when_acknowledged(Box::new(move |result| drop(sender.send(result))));
         let answer = answer.recv_timeout(PATIENCE);
         assert!(matches!(answer, Ok(Ok(()))), "record {number} of {record_bytes} bytes: {answer:?}");
     }
@@ -159,7 +159,7 @@ fn records_that_can_never_fit_into_the_journal_are_rejected_immediately() {
     assert_eq!(error.code(), protocol::ErrorCode::MessageTooLarge);
     let appended = log.append(batch(2, 1, 2 * 1024 * 1024 - 200), info()).unwrap();
     assert_eq!(appended.base_offset, 0, "none of the rejected records were appended");
-    appended.position.wait().unwrap();
+    appended.pending.wait().unwrap();
 }
 
 #[sim::test]
@@ -171,7 +171,7 @@ fn if_the_disk_has_no_space_for_a_larger_journal_only_large_records_are_rejected
     let large = || log.append(batch(1, 1, 500_000), info());
     let is_small_one_taken = || {
         let appended = log.append(batch(2, 1, 10), info());
-        appended.is_ok_and(|appended| appended.position.wait().is_ok())
+        appended.is_ok_and(|appended| appended.pending.wait().is_ok())
     };
     // The journal accepts the first large record, and fails all queued entries when it cannot grow.
     wait_until("the journal knows that it cannot grow", || large().is_err() && is_small_one_taken());
@@ -179,5 +179,5 @@ fn if_the_disk_has_no_space_for_a_larger_journal_only_large_records_are_rejected
         assert!(large().is_err() && is_small_one_taken());
     }
     disk.set_free_bytes(None);
-    wait_until("large records are accepted", || large().is_ok_and(|appended| appended.position.wait().is_ok()));
+    wait_until("large records are accepted", || large().is_ok_and(|appended| appended.pending.wait().is_ok()));
 }

@@ -69,7 +69,7 @@ fn append(disk: &SimDisk, number: u64) -> Result<(), StorageError> {
     let (dir, _) = open(disk, number)?;
     let log = dir.lead_log(&id("t", 0), small_segments())?;
     let appended = log.append(batch(number, 1, 100), info()).map_err(|_| StorageError::Closed)?;
-    appended.position.wait()
+    appended.pending.wait()
 }
 
 /// Creates the journal of a killed program, whose records no segment contains.

@@ -24,7 +24,7 @@ fn start(disk: &SimDisk, journal_bytes_min: u64) -> (Arc<LogDir>, Arc<Log>) {
 }
 
 fn append(log: &Arc<Log>, number: u64, records: usize) -> bool {
-    log.append(batch(number, records, 1_000), info()).is_ok_and(|appended| appended.position.wait().is_ok())
+    log.append(batch(number, records, 1_000), info()).is_ok_and(|appended| appended.pending.wait().is_ok())
 }
 
 fn has_secret(disk: &SimDisk) -> bool {
@@ -158,7 +158,7 @@ fn a_deletion_wipes_the_journal_within_seconds_even_after_a_crash() {
             dir.create_log(log.id(), LogConfig { retention, ..LogConfig::default() }).unwrap();
             dir.checkpoint().unwrap();
             dir.apply_retention().unwrap();
-            assert_eq!(log.log_start_offset(), 1);
+            assert_eq!(log.local_log_start_offset(), 1);
         },
     ];
     for (delete, crashes) in deletions.into_iter().flat_map(|delete| [(delete, false), (delete, true)]) {

@@ -30,7 +30,7 @@ fn create(dir: &LogDir) -> Arc<Log> {
 /// Appends a batch of one record, and waits until it is acknowledged.
 fn append(log: &Arc<Log>, number: u64, value_bytes: usize) -> Result<i64, StorageError> {
     let appended = log.append(batch(number, 1, value_bytes), info()).expect("the log accepts appends");
-    appended.position.wait()?;
+    appended.pending.wait()?;
     Ok(appended.base_offset)
 }
 
@@ -109,11 +109,11 @@ fn small_appends_that_wait_together_are_one_large_write() {
     let (dir, _) = open(&disk, 1);
     let log = create(&dir);
     let hold = disk.hold_writes("yeoul.journal");
-    let positions: Vec<_> = (0..20).map(|number| log.append(batch(number, 1, 100), info()).unwrap().position).collect();
+    let appends: Vec<_> = (0..20).map(|number| log.append(batch(number, 1, 100), info()).unwrap().pending).collect();
     // The journal is blocked, so the first 1,000 bytes must be in the segment.
-    positions[5].wait().unwrap();
+    appends[5].wait().unwrap();
     drop(hold);
-    positions[19].wait().unwrap();
+    appends[19].wait().unwrap();
 }
 
 #[sim::test]
@@ -147,7 +147,7 @@ fn an_idempotent_producer_can_repeat_a_large_append_after_a_power_failure() {
     let (dir, _) = open(&disk, 1);
     let log = create(&dir);
     for sequence in 0..3 {
-        log.append(produced(sequence), info()).unwrap().position.wait().unwrap();
+        log.append(produced(sequence), info()).unwrap().pending.wait().unwrap();
     }
     disk.lose_power(&SeededRandom::new(1));
     drop((dir, log));
@@ -167,7 +167,7 @@ fn on_a_full_disk_the_journal_accepts_large_appends_with_the_same_offsets() {
     disk.fail_writes(".log", io::ErrorKind::StorageFull);
     let second = log.append(batch(2, 1, 5_000), info()).unwrap();
     disk.heal();
-    second.position.wait().unwrap();
+    second.pending.wait().unwrap();
     append(&log, 3, 10).unwrap();
     disk.lose_power(&SeededRandom::new(3));
     drop((dir, log));
@@ -204,7 +204,7 @@ fn fail_a_flush(seed: u64, kind: io::ErrorKind) {
 
 /// Appends a large batch. The log can reject it after a failure.
 fn append_late(log: &Arc<Log>) -> Result<(), AppendError> {
-    Ok(log.append(batch(10, 1, 5_000), info())?.position.wait()?)
+    Ok(log.append(batch(10, 1, 5_000), info())?.pending.wait()?)
 }
 
 #[sim::test]
@@ -246,7 +246,7 @@ fn records_after_a_truncation_survive_a_power_failure() {
         append_all(&log, &numbered(0..3, 5_000));
         disk.cut_power_after(cut, 100);
         let truncated = truncate(&log, 1).is_ok();
-        let again = truncated && log.append(batch(7, 1, 5_000), info()).is_ok_and(|next| next.position.wait().is_ok());
+        let again = truncated && log.append(batch(7, 1, 5_000), info()).is_ok_and(|next| next.pending.wait().is_ok());
         disk.lose_power(&SeededRandom::new(cut));
         drop((dir, log));
         let (dir, _) = open(&disk, cut + 1);
@@ -389,7 +389,7 @@ fn a_power_failure_removes_only_the_last_records_that_were_acknowledged_from_mem
 }
 
 #[sim::test]
-fn a_topic_that_acknowledges_after_the_flush_again_has_no_hole_after_a_power_failure() {
+fn a_topic_that_acknowledges_after_the_flush_again_has_no_gap_after_a_power_failure() {
     for seed in 0..40 {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, seed);
@@ -416,8 +416,8 @@ fn a_segment_write_that_ends_during_a_deletion_does_not_revive_the_log() {
         log.append(batch(1, 1, LARGE_BYTES), info()).unwrap();
         sleep(flush / 2);
         let (sender, queued) = std::sync::mpsc::channel();
-        let position = log.append(batch(2, 1, 10), info()).unwrap().position;
-        position.when_acknowledged(Box::new(move |outcome| sender.send(outcome).unwrap()));
+        let pending = log.append(batch(2, 1, 10), info()).unwrap().pending;
+        pending.when_acknowledged(Box::new(move |outcome| sender.send(outcome).unwrap()));
         dir.delete_log(&partition).unwrap();
         sleep(10 * flush);
         assert!(queued.try_recv().is_ok(), "the queued append has an outcome");

@@ -26,7 +26,7 @@ fn appended_batches_can_be_read_from_memory_and_after_a_clean_shutdown() {
     for number in 0..100 {
         let appended = log.append(batch(number, 2, 200), info()).unwrap();
         assert_eq!((appended.base_offset, appended.last_offset), (2 * number as i64, 2 * number as i64 + 1));
-        appended.position.wait().unwrap();
+        appended.pending.wait().unwrap();
     }
     assert_eq!((log.log_end_offset(), log.high_watermark(), log.latest_epoch()), (200, 200, Some(3)));
     let before = read_all(&log, 0);
@@ -72,7 +72,7 @@ fn the_log_size_counts_no_batch_twice_while_it_is_destaged() {
     let append_all = move || {
         for number in 0..3000 {
             counter.fetch_add(1, Ordering::SeqCst);
-            same_log.append(batch(number, 1, 200), info()).unwrap().position.wait().unwrap();
+            same_log.append(batch(number, 1, 200), info()).unwrap().pending.wait().unwrap();
         }
     };
     let producer = host::threads::spawn("producer", append_all).unwrap();
@@ -90,9 +90,9 @@ fn the_journal_restores_acknowledged_batches_after_a_kill() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
     let logs: Vec<_> = (0..3).map(|p| dir.lead_log(&id("t", p), small_segments()).unwrap()).collect();
-    let append = |number: usize| logs[number % 3].append(batch(number as u64, 1, 300), info()).unwrap().position;
-    let positions: Vec<_> = (0..300).map(append).collect();
-    positions.into_iter().for_each(|position| position.wait().unwrap());
+    let append = |number: usize| logs[number % 3].append(batch(number as u64, 1, 300), info()).unwrap().pending;
+    let appends: Vec<_> = (0..300).map(append).collect();
+    appends.into_iter().for_each(|pending| pending.wait().unwrap());
     let before: Vec<_> = logs.iter().map(|log| read_all(log, 0)).collect();
     disk.kill();
     drop((dir, logs));
@@ -122,8 +122,8 @@ fn watchers_are_called_when_the_high_watermark_changes_until_they_are_dropped() 
     // The second write starts after the watchers of the first one were called.
     let settle = |log: &Arc<storage::Log>| {
         for _ in 0..2 {
-            let position = log.append(batch(0, 1, 10), info()).unwrap().position;
-            position.wait().unwrap();
+            let pending = log.append(batch(0, 1, 10), info()).unwrap().pending;
+            pending.wait().unwrap();
         }
     };
     settle(&other);
@@ -167,7 +167,7 @@ fn duplicate_batches_are_recognized_even_after_a_kill() {
     }
     let again = log.append(produce(7), info()).unwrap();
     assert!(again.duplicate && again.base_offset == 7);
-    again.position.wait().unwrap();
+    again.pending.wait().unwrap();
     dir.checkpoint().unwrap();
     disk.kill();
     drop((dir, log));
@@ -231,9 +231,9 @@ fn deleted_and_truncated_records_do_not_return() {
     }
     assert!(dir.delete_log(&id("deleted", 0).topic_partition()).unwrap());
     truncate(&cut, 33).unwrap();
-    let position = cut.append(batch(1_000, 1, 200), info()).unwrap();
-    assert_eq!(position.base_offset, 33);
-    position.position.wait().unwrap();
+    let appended = cut.append(batch(1_000, 1, 200), info()).unwrap();
+    assert_eq!(appended.base_offset, 33);
+    appended.pending.wait().unwrap();
     let before = read_all(&cut, 0);
     assert!(matches!(deleted.append(batch(0, 1, 1), info()), Err(AppendError::Storage(_))));
     disk.kill();
@@ -260,7 +260,7 @@ fn a_log_that_was_truncated_in_the_journal_is_complete_after_a_crash() {
     truncate(&log, 10).unwrap();
     let last = log.append(batch(1_000, 1, 100), info()).unwrap();
     assert_eq!(last.base_offset, 10);
-    last.position.wait().unwrap();
+    last.pending.wait().unwrap();
     let before = read_all(&log, 0);
     assert_eq!((before.len(), log.recovery_point()), (11, 0));
     disk.kill();
@@ -273,7 +273,7 @@ fn a_log_that_was_truncated_in_the_journal_is_complete_after_a_crash() {
 fn append_and_wait(log: &Arc<Log>, numbers: std::ops::Range<u64>) {
     for number in numbers {
         let appended = log.append(batch(number, 1, 200), info()).expect("the disk works");
-        appended.position.wait().expect("the disk works");
+        appended.pending.wait().expect("the disk works");
     }
 }
 
@@ -302,7 +302,7 @@ fn a_log_that_was_created_again_has_its_own_start_offset_after_a_crash() {
         drop((dir, log));
         let (dir, _) = open(&disk, 3).unwrap();
         let log = dir.log(&again.topic_partition()).unwrap();
-        assert_eq!(log.log_start_offset(), 0);
+        assert_eq!(log.local_log_start_offset(), 0);
         assert_eq!(read_all(&log, 0), before);
     }
 }
@@ -325,7 +325,7 @@ fn the_plain_journal_file_of_an_earlier_version_is_recovered() {
     let (dir, _) = open(&disk, 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let appended = log.append(batch(1, 3, 100), info()).unwrap();
-    appended.position.wait().unwrap();
+    appended.pending.wait().unwrap();
     disk.kill();
     drop((dir, log));
     let (folder, plain) = (Path::new(DIR).join("yeoul.journal"), Path::new(DIR).join("plain"));
@@ -350,7 +350,7 @@ fn the_ring_is_reused_and_does_not_exceed_its_limit() {
         let bytes = batch(numbers.next().unwrap(), 1, 4_000);
         appended += bytes.len();
         match log.append(bytes, info()) {
-            Ok(appended) => appended.position.wait().unwrap(),
+            Ok(appended) => appended.pending.wait().unwrap(),
             Err(error) => panic!("{error}"),
         }
     }
@@ -369,7 +369,7 @@ fn a_batch_that_is_larger_than_a_frame_is_split_in_the_journal() {
         let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), options.clone()).unwrap();
         let log = dir.lead_log(&id("t", 0), config.clone()).unwrap();
         let appended = log.append(large.clone(), info()).unwrap();
-        appended.position.wait().unwrap();
+        appended.pending.wait().unwrap();
         disk.lose_power(&SeededRandom::new(3));
     }
     let (dir, report) = LogDir::open(host(&disk, 2), Path::new(DIR), options).unwrap();
@@ -418,9 +418,9 @@ fn a_log_directory_works_on_a_real_disk() {
     let before = {
         let (dir, _) = open();
         let log = dir.lead_log(&id("t", 0), config.clone()).unwrap();
-        let append = |number| log.append(batch(number, 1, 50_000), info()).unwrap().position;
-        let positions: Vec<_> = (0..200).map(append).collect();
-        positions[199].wait().unwrap();
+        let append = |number| log.append(batch(number, 1, 50_000), info()).unwrap().pending;
+        let appends: Vec<_> = (0..200).map(append).collect();
+        appends[199].wait().unwrap();
         read_all(&log, 0)
     };
     let (dir, report) = open();
@@ -461,7 +461,7 @@ fn a_checkpoint_of_hundreds_of_logs_evicts_the_quiet_logs() {
             (0..count).map(|number| dir.lead_log(&id("t", number), Default::default()).unwrap()).collect();
         let sizes = std::iter::once(20_000).chain(std::iter::repeat(10));
         let appends = logs.iter().zip(sizes).map(|(log, size)| log.append(batch(0, 1, size), info()).unwrap());
-        appends.collect::<Vec<_>>().into_iter().for_each(|appended| appended.position.wait().unwrap());
+        appends.collect::<Vec<_>>().into_iter().for_each(|appended| appended.pending.wait().unwrap());
         dir.checkpoint().unwrap();
         assert!(!logs[0].is_cold(0));
         assert!(logs[1..].iter().all(|log| log.is_cold(0) == evicts && read_all(log, 0).len() == 1));

@@ -21,7 +21,7 @@ fn open_at(disk: &SimDisk, path: &str, seed: u64) -> Arc<LogDir> {
 
 fn append(log: &Arc<Log>, number: u64) {
     let appended = log.append(batch(number, 2, 700), info()).expect("the append succeeds");
-    appended.position.wait().expect("the disk works");
+    appended.pending.wait().expect("the disk works");
 }
 
 /// Copies all durable batches.
@@ -40,7 +40,7 @@ fn a_promoted_copy_has_all_batches_epochs_and_producers_of_its_original() {
     let next = BatchBuilder::new(0, Compression::None).producer(9, 0, 1).append(NOW_MS, None, Some(b"y"), &[]);
     original.append(next.build(), info()).unwrap();
     (1..20).for_each(|number| append(&original, number));
-    let future = to_dir.create_future_log(&id, small_segments(), original.log_start_offset()).unwrap();
+    let future = to_dir.create_future_log(&id, small_segments(), original.local_log_start_offset()).unwrap();
     copy(&original, &future);
     (20..25).for_each(|number| append(&original, number));
     let frozen = original.freeze();
@@ -183,7 +183,7 @@ fn a_copy_has_the_log_start_offset_of_its_original() {
     let future = to_dir.create_future_log(&id("t", 0), small_segments(), 13).unwrap();
     copy(&original, &future);
     let promoted = to_dir.promote_future_log(&id("t", 0).topic_partition()).unwrap().unwrap();
-    assert_eq!((promoted.log_start_offset(), promoted.log_end_offset()), (13, 40));
+    assert_eq!((promoted.local_log_start_offset(), promoted.log_end_offset()), (13, 40));
     assert_eq!(read_all(&promoted, 13), read_all(&original, 13));
 }
 
@@ -213,7 +213,7 @@ fn a_truncation_of_the_original_reaches_the_copy() {
         original.become_leader(leader_epoch).unwrap();
         for number in 0..appends {
             let info = storage::AppendInfo { leader_epoch, ..info() };
-            original.append(batch(100 + number, 2, 300), info).unwrap().position.wait().unwrap();
+            original.append(batch(100 + number, 2, 300), info).unwrap().pending.wait().unwrap();
         }
         copy(&original, &future);
         assert_eq!(read_all(&future, 0), read_all(&original, 0), "epoch {leader_epoch}");
@@ -253,14 +253,14 @@ fn a_copy_survives_a_power_failure_once_its_directory_has_its_final_name() {
 }
 
 #[sim::test]
-fn a_restart_of_the_original_reaches_the_copy() {
+fn a_full_truncation_of_the_original_reaches_the_copy() {
     let disk = SimDisk::new();
     let (from_dir, to_dir) = (open_at(&disk, DIR, 1), open_at(&disk, OTHER, 2));
     let original = from_dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let future = to_dir.create_future_log(&id("t", 0), small_segments(), 20).unwrap();
     for (start, appends) in [(20, 2), (10, 10), (100, 0)] {
         original.become_follower(3).unwrap();
-        original.restart_at(start, 3).unwrap();
+        original.truncate_fully_and_start_at(start, 3).unwrap();
         original.become_leader(3).unwrap();
         (0..appends).for_each(|number| append(&original, number));
         copy(&original, &future);

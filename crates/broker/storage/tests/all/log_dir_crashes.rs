@@ -20,10 +20,10 @@ fn a_torn_last_frame_is_ignored_and_the_one_before_it_is_kept() {
         let (dir, _) = open(&disk, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
         let first = log.append(batch(1, 1, 30), info()).unwrap();
-        first.position.wait().unwrap();
+        first.pending.wait().unwrap();
         disk.cut_power_after(0, torn_bytes);
         let torn = log.append(batch(2, 1, 30), info()).unwrap();
-        assert!(torn.position.wait().is_err());
+        assert!(torn.pending.wait().is_err());
         disk.lose_power(&SeededRandom::new(torn_bytes as u64));
         drop((dir, log));
         let (dir, _) = open(&disk, 2).unwrap();
@@ -34,7 +34,7 @@ fn a_torn_last_frame_is_ignored_and_the_one_before_it_is_kept() {
         assert!(found.len() == 1 || (torn_bytes > 150 && content(&found[1].1) == content(&batch(2, 1, 30))));
         let next = log.append(batch(3, 1, 30), info()).unwrap();
         assert_eq!(next.base_offset, found.len() as i64);
-        next.position.wait().unwrap();
+        next.pending.wait().unwrap();
     }
 }
 
@@ -48,7 +48,7 @@ fn batches_after_a_rolled_segment_survive_a_power_failure() {
         let log = dir.lead_log(&id("t", 0), config).unwrap();
         for number in 0..4 {
             let appended = log.append(batch(number, 1, 30_000), info()).unwrap();
-            appended.position.wait().unwrap();
+            appended.pending.wait().unwrap();
             dir.checkpoint().unwrap();
         }
         disk.lose_power(&SeededRandom::new(seed));
@@ -64,7 +64,7 @@ fn append_at_last(log: &Arc<Log>) -> i64 {
     let mut base_offset = None;
     wait_until("an append succeeds", || {
         let appended = log.append(batch(9, 1, 100), info()).ok();
-        base_offset = appended.filter(|appended| appended.position.wait().is_ok()).map(|appended| appended.base_offset);
+        base_offset = appended.filter(|appended| appended.pending.wait().is_ok()).map(|appended| appended.base_offset);
         base_offset.is_some()
     });
     base_offset.expect("an append has succeeded")
@@ -76,14 +76,14 @@ fn a_full_disk_fails_the_waiting_appends_and_later_ones_succeed_again() {
     let (dir, _) = open(&disk, 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let first = log.append(batch(1, 1, 100), info()).unwrap();
-    first.position.wait().unwrap();
+    first.pending.wait().unwrap();
     disk.fail_writes("yeoul.journal", io::ErrorKind::StorageFull);
     let lost = log.append(batch(2, 1, 100), info()).unwrap();
-    let error = lost.position.wait().unwrap_err();
+    let error = lost.pending.wait().unwrap_err();
     assert_eq!(error.code(), ErrorCode::KafkaStorageError);
     disk.heal();
     assert_eq!(append_at_last(&log), 1);
-    assert!(lost.position.wait().is_err(), "lost records stay lost");
+    assert!(lost.pending.wait().is_err(), "lost records stay lost");
     disk.lose_power(&SeededRandom::new(1));
     drop((dir, log));
     let (dir, _) = open(&disk, 2).unwrap();
@@ -99,7 +99,7 @@ fn a_checkpoint_that_started_before_the_journal_failed_does_not_resume_it() {
     let [first, second] = ["first", "second"].map(|topic| dir.lead_log(&id(topic, 0), small_segments()).unwrap());
     let append = |log: &Arc<Log>, number| {
         let appended = log.append(batch(number, 1, 100), info()).unwrap();
-        appended.position.wait()
+        appended.pending.wait()
     };
     append(&first, 1).unwrap();
     let [held_first, held_second] = ["first-0", "second-0"].map(|part| disk.hold_writes(part));
@@ -153,7 +153,7 @@ fn recovery_does_not_take_a_gap_of_compaction_for_a_flipped_bit() {
     let append = |offset: u8| {
         let batch =
             BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(&[offset % 2 * offset]), Some(&[0; 400]), &[]);
-        log.append(batch.build(), info()).unwrap().position.wait().unwrap();
+        log.append(batch.build(), info()).unwrap().pending.wait().unwrap();
     };
     (0..17).for_each(append);
     dir.checkpoint().unwrap();

@@ -17,12 +17,12 @@ fn fail_and_reopen(path_part: &str) {
     let (dir, _) = open(&disk, 1).expect("the directory is online");
     let log = dir.lead_log(&id("t", 0), small_segments()).expect("the directory is online");
     let first = log.append(batch(1, 1, 100), info()).expect("the directory is online");
-    first.position.wait().expect("the directory is online");
+    first.pending.wait().expect("the directory is online");
     let (sender, reported) = channel();
     dir.when_offline(Box::new(move |error| sender.send(error).expect("the test listens")));
     disk.fail_writes(path_part, io::ErrorKind::Other);
     let second = log.append(batch(2, 1, 100), info()).expect("the directory is online");
-    let second_is_kept = second.position.wait().is_ok();
+    let second_is_kept = second.pending.wait().is_ok();
     // Either the journal has failed already, or writing the segment fails here.
     dir.checkpoint().expect_err("the disk fails");
     let error = reported.recv().expect("the failure is reported");
@@ -123,11 +123,11 @@ fn appends_that_wait_for_the_journal_fail_when_the_directory_goes_offline() {
     let (dir, _) = LogDir::open(host(&disk, 1), std::path::Path::new(DIR), options).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let hold = disk.hold_writes(".log");
-    let append = |number| log.append(batch(number, 1, 5_000), info()).unwrap().position;
-    let positions: Vec<_> = (0..2_000).map(append).collect();
+    let append = |number| log.append(batch(number, 1, 5_000), info()).unwrap().pending;
+    let appends: Vec<_> = (0..2_000).map(append).collect();
     disk.fail_writes(".log", io::ErrorKind::Other);
     drop(hold);
-    assert!(matches!(positions[1_999].wait(), Err(StorageError::Offline { .. })));
+    assert!(matches!(appends[1_999].wait(), Err(StorageError::Offline { .. })));
 }
 
 #[sim::test]
@@ -137,13 +137,13 @@ fn a_full_disk_does_not_take_the_directory_offline() {
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     disk.fail_writes("t-0/", io::ErrorKind::StorageFull);
     let appended = log.append(batch(1, 1, 100), info()).unwrap();
-    appended.position.wait().unwrap();
+    appended.pending.wait().unwrap();
     assert!(dir.checkpoint().unwrap_err().is_disk_full());
     assert!(dir.failure().is_none());
     disk.heal();
     dir.checkpoint().unwrap();
     let appended = log.append(batch(2, 1, 100), info()).unwrap();
-    appended.position.wait().unwrap();
+    appended.pending.wait().unwrap();
     dir.close().unwrap();
 }
 
@@ -153,7 +153,7 @@ fn a_start_without_a_reboot_does_not_trust_the_pages_of_a_failed_flush() {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
+        log.append(batch(1, 1, 100), info()).unwrap().pending.wait().unwrap();
         disk.fail_next_flush(".log", kind);
         dir.checkpoint().unwrap_err();
         disk.kill();
@@ -170,9 +170,9 @@ fn the_records_below_a_truncation_are_written_again_if_its_flush_fails() {
     let disk = SimDisk::new();
     let (dir, _) = LogDir::open(host(&disk, 1), DIR.as_ref(), journal_options()).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
+    log.append(batch(1, 1, 100), info()).unwrap().pending.wait().unwrap();
     dir.checkpoint().unwrap();
-    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().position.wait().unwrap());
+    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().pending.wait().unwrap());
     // This checkpoint writes the records to the segment, and fails before it flushes them.
     disk.fail_writes("index", io::ErrorKind::StorageFull);
     dir.checkpoint().unwrap_err();
@@ -192,12 +192,12 @@ fn a_truncation_of_an_older_segment_can_be_repeated_after_a_failed_flush() {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-        (0..5).for_each(|number| log.append(batch(number, 1, 2_500), info()).unwrap().position.wait().unwrap());
+        (0..5).for_each(|number| log.append(batch(number, 1, 2_500), info()).unwrap().pending.wait().unwrap());
         dir.checkpoint().unwrap();
         disk.fail_next_flush(path_part, io::ErrorKind::StorageFull);
         truncate(&log, 2).unwrap_err();
         truncate(&log, 2).unwrap();
-        log.append(batch(5, 1, 10), info()).unwrap().position.wait().unwrap();
+        log.append(batch(5, 1, 10), info()).unwrap().pending.wait().unwrap();
         disk.lose_power(&SeededRandom::new(seed));
         drop((log, dir));
         assert_eq!(read_all(&open(&disk, 2).unwrap().0.logs()[0], 0).len(), 3, "seed {seed}, {path_part}");
@@ -209,9 +209,9 @@ fn a_start_does_not_trust_the_pages_of_a_flush_whose_failure_the_broker_never_sa
     let disk = SimDisk::new();
     let (dir, _) = LogDir::open(host(&disk, 1), DIR.as_ref(), journal_options()).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    log.append(batch(1, 1, 100), info()).unwrap().position.wait().unwrap();
+    log.append(batch(1, 1, 100), info()).unwrap().pending.wait().unwrap();
     dir.checkpoint().unwrap();
-    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().position.wait().unwrap());
+    (2..4).for_each(|number| log.append(batch(number, 1, 500), info()).unwrap().pending.wait().unwrap());
     // This checkpoint writes the records to the segment, and fails before it flushes them.
     disk.fail_writes("index", io::ErrorKind::StorageFull);
     dir.checkpoint().unwrap_err();

@@ -106,15 +106,15 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
     let other = RunningLog::open(&copies, 3, NOW_MS, settings());
     let (mut offset, copy) = (0, &other.log);
     while let Some(records) = running.log.read_acknowledged(offset).expect("it exists") {
-        let position = copy.append_copy(&records).expect("the append succeeds");
-        position.wait().expect("the disk works");
+        let pending = copy.append_copy(&records).expect("the append succeeds");
+        pending.wait().expect("the disk works");
         offset = copy.log_end_offset();
     }
     assert_eq!(read_records(copy), rows());
     drop(other);
     let again = RunningLog::open(&copies, 4, NOW_MS, settings());
     let log = again.dir.log(&TopicPartition::new("t", 0)).expect("it exists");
-    assert_eq!((log.log_start_offset(), log.id()), (0, &id("t", 0)));
+    assert_eq!((log.local_log_start_offset(), log.id()), (0, &id("t", 0)));
     assert_eq!(read_records(&log), rows());
 }
 

@@ -15,7 +15,7 @@ fn killed() -> SimDisk {
     let log = dir.lead_log(&id("t", 0), small_segments()).expect("the disk works");
     for number in 0..4 {
         let appended = log.append(batch(number, 5, 10), info()).expect("the disk works");
-        appended.position.wait().expect("the disk works");
+        appended.pending.wait().expect("the disk works");
         if number == 1 {
             dir.checkpoint().expect("the disk works");
         }
@@ -108,10 +108,10 @@ fn truncated_batches_do_not_return_if_their_journal_entry_started_before_the_tru
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let two = [batch(1, 2, 10), batch(2, 3, 10)].concat();
     let appended = log.append(&two[..], AppendInfo { origin: Origin::Coordinator, ..info() }).unwrap();
-    appended.position.wait().unwrap();
+    appended.pending.wait().unwrap();
     truncate(&log, 2).unwrap();
     let appended = log.append(batch(3, 1, 10), info()).unwrap();
-    appended.position.wait().unwrap();
+    appended.pending.wait().unwrap();
     disk.kill();
     drop((dir, log));
     let (dir, _) = open(&disk, 2).unwrap();

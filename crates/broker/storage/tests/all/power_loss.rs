@@ -144,8 +144,8 @@ fn check_recovered(partition_dir: &Arc<PartitionDir>, progress: &Progress) -> i6
     }
     (point..end).step_by(2).for_each(|offset| segment.append_aborted(aborted(offset + 1)));
     let all: Vec<_> = (0..end).step_by(2).map(|offset| aborted(offset + 1)).collect();
-    // The power failure can have removed the proof, but no flushed entry.
-    assert!(segment.aborted().expect("the disk works").is_none_or(|proven| proven == all));
+    // The power failure can have removed the index checksum, but no flushed entry.
+    assert!(segment.aborted().expect("the disk works").is_none_or(|verified| verified == all));
     segment.flush_indexes(true).expect("the disk works");
     let index = load_whole(&*partition_dir.disk, &segment.path(names::TRANSACTION_INDEX)).expect("the disk works");
     assert_eq!(index.unwrap_or_default(), transaction_index::encode(&all));

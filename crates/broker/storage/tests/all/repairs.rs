@@ -1,4 +1,4 @@
-//! Replicas find their holes, and fill them from each other.
+//! Replicas find their corrupt ranges, and fill them from each other.
 
 use std::ops::Range;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
-use storage::{AcceptedLoss, Log, LogConfig, LogDir, Offer, ReadLimit, ReadRequest, Scan, StorageError};
+use storage::{AcceptedLoss, Log, LogConfig, LogDir, ReadLimit, ReadRequest, RepairResponse, Scan, StorageError};
 
 use crate::support::*;
 
@@ -77,16 +77,16 @@ impl Replica {
 
     fn scan(&self) -> Vec<(i64, i64)> {
         self.log.scans().into_iter().for_each(finish);
-        self.holes()
+        self.corrupt_ranges()
     }
 
     fn scan_suspects(&self) -> Vec<(i64, i64)> {
         std::iter::from_fn(|| self.dir.next_suspect()).for_each(finish);
-        self.holes()
+        self.corrupt_ranges()
     }
 
-    fn holes(&self) -> Vec<(i64, i64)> {
-        self.log.holes().into_iter().map(|hole| (hole.start, hole.end)).collect()
+    fn corrupt_ranges(&self) -> Vec<(i64, i64)> {
+        self.log.corrupt_ranges().into_iter().map(|range| (range.start, range.end)).collect()
     }
 
     /// Gives up the offsets that no source has.
@@ -95,7 +95,7 @@ impl Replica {
             'offsets: while let Some(offset) = repair.wanted() {
                 let mut lost_below = i64::MAX;
                 for source in sources {
-                    lost_below = lost_below.min(repair.offer(&source.log.offer(offset)?, false));
+                    lost_below = lost_below.min(repair.add_response(&source.log.read_for_repair(offset)?, false));
                     if repair.wanted() != Some(offset) {
                         continue 'offsets;
                     }
@@ -110,7 +110,7 @@ impl Replica {
     }
 
     fn stored(&self) -> Vec<Bytes> {
-        read_all(&self.log, self.log.log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
+        read_all(&self.log, self.log.local_log_start_offset()).into_iter().map(|(_, batch)| batch).collect()
     }
 
     /// Reads as the broker does for a client.
@@ -171,7 +171,7 @@ fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
             replicas[index].repair(&[&replicas[(index + 1) % 3], &replicas[(index + 2) % 3]]).unwrap();
         }
         for replica in replicas {
-            assert!(replica.holes().is_empty() && replica.stored() == batches, "seed {seed}");
+            assert!(replica.corrupt_ranges().is_empty() && replica.stored() == batches, "seed {seed}");
             assert!(replica.crash(seed).stored() == batches, "seed {seed}");
         }
     }
@@ -258,11 +258,11 @@ fn missing_first_segments_raise_the_log_start_only_as_far_as_no_replica_has_them
     let [replica, single] = [(); 2].map(|()| Replica::with(&batches()).restart(|it| it.remove(0..2)));
     let source = Replica::with(&batches());
     source.log.advance_log_start(10).unwrap();
-    assert_eq!((replica.log.log_start_offset(), replica.log.read(from(0)).is_err()), (0, true));
+    assert_eq!((replica.log.local_log_start_offset(), replica.log.read(from(0)).is_err()), (0, true));
     (0..2).try_for_each(|_| replica.repair(&[&source])).unwrap();
     assert!(replica.stored() == batches()[10..]);
     single.log.become_leader(EPOCH + 1).unwrap();
-    assert!(single.log.log_start_offset() > 90 && single.holes().is_empty());
+    assert!(single.log.local_log_start_offset() > 90 && single.corrupt_ranges().is_empty());
 }
 
 #[sim::test]
@@ -291,9 +291,9 @@ fn deleted_records_stay_deleted_if_a_damaged_snapshot_has_lost_their_transaction
         it.disk.files(".snapshot").iter().for_each(|path| it.disk.flip_bit(path, 100).unwrap());
     });
     replica.log.append_fetched(batches[159].clone(), EPOCH).unwrap().wait().unwrap();
-    let (_, hole_end) = replica.holes()[0];
+    let (_, range_end) = replica.corrupt_ranges()[0];
     replica.repair(&[&Replica::with(&batches)]).unwrap();
-    assert_eq!(replica.log.log_start_offset(), hole_end);
+    assert_eq!(replica.log.local_log_start_offset(), range_end);
 }
 
 #[sim::test]
@@ -363,7 +363,7 @@ fn the_cleaner_leaves_a_segment_with_a_hole_until_its_repair() {
     replica.damage(&batches[3], 80..90);
     replica.scan();
     cleaner.clean_filthiest().unwrap();
-    assert_eq!(replica.holes(), [(3, 4)]);
+    assert_eq!(replica.corrupt_ranges(), [(3, 4)]);
     replica.repair(&[&Replica::with(&batches)]).unwrap();
     assert!(replica.stored().contains(&batches[3]));
     cleaner.clean_filthiest().unwrap();
@@ -383,7 +383,7 @@ fn a_compacted_log_takes_only_the_batch_that_it_had() {
     replica.damage(&own[3], 0..30);
     replica.scan();
     replica.repair(&[&source]).unwrap();
-    assert_eq!(replica.holes(), [(5, 8)]);
+    assert_eq!(replica.corrupt_ranges(), [(5, 8)]);
 }
 
 #[sim::test]
@@ -433,7 +433,7 @@ fn a_slow_check_revives_no_hole_and_a_truncation_hides_none() {
     replica.scan();
     replica.repair(&[&Replica::with(&batches())]).unwrap();
     finish(slow);
-    assert_eq!(replica.holes(), []);
+    assert_eq!(replica.corrupt_ranges(), []);
     replica.damage(&batches()[150], 80..90);
     replica.scan();
     replica.log.truncate(158, EPOCH).unwrap();
@@ -449,7 +449,7 @@ fn each_replica_saves_its_damaged_bytes_of_an_accepted_loss() {
     }
     for (replica, source) in [(&first, &second), (&second, &first)] {
         replica.repair(&[source]).unwrap();
-        assert!(replica.holes().is_empty());
+        assert!(replica.corrupt_ranges().is_empty());
         assert!(!replica.disk.files("-stray").is_empty());
     }
 }
@@ -458,7 +458,7 @@ fn each_replica_saves_its_damaged_bytes_of_an_accepted_loss() {
 fn first_records_that_are_damaged_on_the_other_replica_do_not_count_as_deleted() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(0..1));
     let mut repair = replica.log.repairs().remove(0);
-    let end = repair.offer(&Offer::DamagedBelow(3), true);
+    let end = repair.add_response(&RepairResponse::DamagedBelow(3), true);
     repair.lose_below(end);
     assert!(!repair.accept_loss(&AcceptedLoss::default()));
 }
@@ -473,11 +473,11 @@ fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_del
         replica.scan();
         let (mut repair, mut diverged) = (replica.log.repairs().remove(0), batches[7].to_vec());
         set_base_offset_and_epoch(&mut diverged, 7, 0);
-        assert_eq!(repair.offer(&Offer::Batches(diverged.into()), false), 7);
-        assert_eq!(repair.offer(&Offer::Batches(batches[7].clone()), false), 8);
+        assert_eq!(repair.add_response(&RepairResponse::Batches(diverged.into()), false), 7);
+        assert_eq!(repair.add_response(&RepairResponse::Batches(batches[7].clone()), false), 8);
         change(&replica.log);
         assert_eq!(repair.apply(&replica.dir).unwrap(), storage::Applied::Postponed);
-        assert!(replica.holes().is_empty() && replica.stored() == batches[kept]);
+        assert!(replica.corrupt_ranges().is_empty() && replica.stored() == batches[kept]);
     }
 }
 
@@ -493,7 +493,7 @@ fn a_log_whose_damage_prevents_a_truncation_can_start_again() {
         assert!(matches!(&error, storage::AppendError::Storage(error) if error.is_damaged_batch()), "{error}");
         replica.dir.checkpoint().unwrap();
         replica.dir.save_before_new_copy(&replica.log).unwrap();
-        replica.log.restart_at(0, EPOCH).unwrap();
+        replica.log.truncate_fully_and_start_at(0, EPOCH).unwrap();
         replica.log.append_fetched(batches[0].clone(), EPOCH).unwrap().wait().unwrap();
         assert_eq!(replica.crash(1).stored(), batches[..1]);
     }
@@ -595,9 +595,9 @@ fn the_cleaner_returns_to_a_segment_whose_hole_has_vanished() {
     let replica = Replica::with(&batches).compacted();
     let (host, dirs) = (host(&replica.disk, 1), vec![replica.dir.clone()]);
     let cleaner = storage::Cleaner::new(host, dirs, storage::CleanerSettings::default);
-    for holes in [&[(0, 1)][..], &[]] {
+    for corrupt_ranges in [&[(0, 1)][..], &[]] {
         replica.disk.flip_bit(&replica.segments()[0], 800).unwrap();
-        assert_eq!(replica.scan(), holes);
+        assert_eq!(replica.scan(), corrupt_ranges);
         cleaner.clean_filthiest().unwrap();
     }
     assert!(!replica.stored().contains(&batches[3]));

@@ -76,7 +76,7 @@ fn timed(timestamp: i64) -> Bytes {
 /// Appends a batch with any timestamp, and waits until it is on disk.
 fn append(log: &Arc<Log>, batch: Bytes) -> i64 {
     let appended = log.append(batch, AppendInfo { now_ms: i64::MAX / 2, ..info() }).expect("the append succeeds");
-    appended.position.wait().expect("the disk works");
+    appended.pending.wait().expect("the disk works");
     appended.base_offset
 }
 
@@ -98,7 +98,7 @@ fn delete(dir: &LogDir, log: &Arc<Log>, offset: i64) -> Result<(), ()> {
 }
 
 fn bounds(log: &Log) -> (i64, i64) {
-    (log.log_start_offset(), log.log_end_offset())
+    (log.local_log_start_offset(), log.log_end_offset())
 }
 
 #[sim::test]
@@ -256,7 +256,7 @@ fn a_producer_can_continue_after_all_its_records_have_expired_and_after_a_power_
         assert!(again.duplicate, "{sequence}");
         let next = log.append(produce(sequence), info()).expect("the sequence continues");
         assert_eq!(next.base_offset, i64::from(sequence));
-        next.position.wait().expect("the disk works");
+        next.pending.wait().expect("the disk works");
     }
 }
 
@@ -280,7 +280,7 @@ fn no_retry_of_a_backfill_is_appended_after_retention_and_a_power_failure() {
     let (other, _) = open(&SimDisk::new(), 2).unwrap();
     let copy = other.create_future_log(log.id(), by_age(HOUR_MS), 5).unwrap();
     log.copy_to(&copy).unwrap();
-    assert_eq!(copy.seed_at(5).unwrap(), log.seed_at(5).unwrap());
+    assert_eq!(copy.base_snapshot_at(5).unwrap(), log.base_snapshot_at(5).unwrap());
     let offsets = [1, 2, 3, 4, 5].map(|sequence| log.append(produce(sequence), info()).unwrap().base_offset);
     assert_eq!(offsets, [0, 1, 2, 3, 4]);
     let unknown = log.find_late_retry(&header(&produce(0)), info().leader_epoch).unwrap_err();
@@ -296,7 +296,7 @@ fn a_log_with_damaged_snapshots_lacks_its_history_until_it_stores_a_seed() {
     append(&log, builder.append(NOW_MS - 48 * HOUR_MS, None, None, &[]).build());
     dir.checkpoint().unwrap();
     dir.apply_retention().unwrap();
-    let seed = log.seed_at(1).unwrap();
+    let snapshot = log.base_snapshot_at(1).unwrap();
     dir.close().unwrap();
     for name in machine.files(".snapshot") {
         machine.disk.open(&log.dir().join(name), host::OpenMode::Existing).unwrap().write_all_at(b"bad", 9).unwrap();
@@ -305,7 +305,7 @@ fn a_log_with_damaged_snapshots_lacks_its_history_until_it_stores_a_seed() {
     machine.start(by_age(HOUR_MS)).0.close().unwrap();
     let (_dir, log) = machine.start(by_age(HOUR_MS));
     assert!(log.lacks_history() && !log.has_producer(9));
-    log.store_history(seed).unwrap();
+    log.store_history(snapshot).unwrap();
     assert!(!log.lacks_history() && log.has_producer(9));
     machine.disk.lose_power(&SeededRandom::new(1));
     let (dir, log) = machine.start(by_age(HOUR_MS));
@@ -390,7 +390,7 @@ fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_dis
     fill_disk(&machine);
     dir.apply_retention().unwrap();
     machine.disk.set_size_bytes(None);
-    assert!(log.log_start_offset() > 0);
+    assert!(log.local_log_start_offset() > 0);
     machine.disk.lose_power(&SeededRandom::new(1));
     let (_dir, log) = machine.start(by_age(HOUR_MS));
     assert_eq!(log.producer_count(), 41);
@@ -435,7 +435,7 @@ fn the_first_epoch_starts_at_the_log_start_offset() {
         for _ in 0..3 {
             let info = AppendInfo { leader_epoch: epoch, ..info() };
             let appended = log.append(timed(NOW_MS), info).expect("the append succeeds");
-            appended.position.wait().expect("the disk works");
+            appended.pending.wait().expect("the disk works");
         }
     }
     dir.checkpoint().expect("the disk works");
@@ -458,7 +458,7 @@ fn an_empty_log_keeps_the_epoch_of_its_last_deleted_record_until_it_starts_again
         delete(&dir, &log, 1).unwrap();
         for (seed, expected) in [(7, Some(3)), (8, Some(3)), (9, None)] {
             if expected.is_none() {
-                log.restart_at(1, 5).unwrap();
+                log.truncate_fully_and_start_at(1, 5).unwrap();
             }
             if checkpoints {
                 dir.checkpoint().unwrap();
@@ -542,7 +542,7 @@ fn check(log: &Log, start: i64, end: i64, context: &str) {
     assert!(found_end >= end, "{context}: the log ends at {found_end}, {end} was acknowledged");
     let mut next = found_start;
     for (base_offset, bytes) in read_all(log, found_start) {
-        assert_eq!(base_offset, next, "{context}: no hole");
+        assert_eq!(base_offset, next, "{context}: no gap");
         next = protocol::records::verify(&bytes).expect("the batch is valid").next_offset();
     }
     assert_eq!(next, found_end, "{context}: the log is complete");
@@ -558,7 +558,7 @@ fn act_until_the_power_goes(
 ) {
     for _ in 0..60 {
         let done = match random.below(10) {
-            0 => delete(dir, log, -1).map(|()| *start = log.log_start_offset()),
+            0 => delete(dir, log, -1).map(|()| *start = log.local_log_start_offset()),
             1 => {
                 let offset = *start + random.below(4) as i64;
                 let deleted = offset <= *end && delete(dir, log, offset).is_ok();
@@ -583,7 +583,7 @@ fn write(machine: &Machine, log: &Arc<Log>) -> Result<i64, ()> {
     use host::Clock;
     let now_ms = machine.clock.now_ms();
     let appended = log.append(timed(now_ms), AppendInfo { now_ms, ..info() }).map_err(drop)?;
-    appended.position.wait().map_err(drop)?;
+    appended.pending.wait().map_err(drop)?;
     Ok(appended.last_offset + 1)
 }
 

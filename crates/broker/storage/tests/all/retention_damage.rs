@@ -87,7 +87,7 @@ impl Machine {
             // Accept any timestamp.
             let info = AppendInfo { now_ms: now_ms.max(created), ..info() };
             let appended = log.append(batch, info).expect("the append succeeds");
-            appended.position.wait().expect("the disk works");
+            appended.pending.wait().expect("the disk works");
             let is_created = self.config.timestamp_type == TimestampType::CreateTime;
             self.timestamps.push(if is_created { created } else { info.now_ms });
         }
@@ -174,18 +174,18 @@ fn run(steps: &[Step], is_append_time: bool) -> Result<(), TestCaseError> {
             }
             Step::Retain => running.0.apply_retention().expect("the disk works"),
         }
-        let (start, end) = (running.1.log_start_offset(), running.1.log_end_offset());
+        let (start, end) = (running.1.local_log_start_offset(), running.1.log_end_offset());
         prop_assert!(start <= machine.first_covered(), "after {step:?}: {start} > {}", machine.first_covered());
         prop_assert_eq!(end, machine.timestamps.len() as i64);
     }
-    let largest = machine.timestamps[running.1.log_start_offset() as usize..].iter().max();
+    let largest = machine.timestamps[running.1.local_log_start_offset() as usize..].iter().max();
     let found = running.1.offset_for_timestamp(OffsetSpec::MaxTimestamp).expect("it exists");
     prop_assert_eq!(found.map(|found| found.timestamp), largest.copied());
     machine.clock.advance(Duration::from_secs(100 * 3600));
     // Retention by age only applies to segments.
     running.0.checkpoint().expect("the disk works");
     running.0.apply_retention().expect("the disk works");
-    prop_assert_eq!(running.1.log_start_offset(), machine.timestamps.len() as i64);
+    prop_assert_eq!(running.1.local_log_start_offset(), machine.timestamps.len() as i64);
     Ok(())
 }
 

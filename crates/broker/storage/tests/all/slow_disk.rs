@@ -94,7 +94,7 @@ impl Running {
             let flushes = disk.write_counts().flushes - flushes_before;
             sender.send(result.map(|()| Wait { other_answers, flushes })).unwrap();
         };
-        appended.position.when_acknowledged(Box::new(answer));
+        appended.pending.when_acknowledged(Box::new(answer));
         waits.send(answered.recv().unwrap().unwrap()).unwrap();
     }
 }
@@ -200,7 +200,7 @@ fn appends_do_not_wait_for_the_checkpoint_of_many_logs() {
         let records = batch(1, 1, 7 * KIB);
         for _ in 0..2 {
             let appended: Vec<_> = logs.iter().map(|log| log.append(records.clone(), info()).unwrap()).collect();
-            appended.iter().for_each(|appended| appended.position.wait().unwrap());
+            appended.iter().for_each(|appended| appended.pending.wait().unwrap());
         }
         assert!(logs.iter().filter(|log| log.recovery_point() > 0).count() < logs.len() / 4);
         dir.checkpoint().unwrap();

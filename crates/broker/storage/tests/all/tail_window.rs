@@ -30,7 +30,7 @@ fn lead(dir: &Arc<LogDir>, partition: i32, ack_from_memory: bool) -> Arc<Log> {
 
 /// Appends a batch of one record.
 fn append_one(log: &Arc<Log>, bytes: usize) {
-    log.append(batch(0, 1, bytes), info()).expect("the log leads").position.wait().expect("the disk works");
+    log.append(batch(0, 1, bytes), info()).expect("the log leads").pending.wait().expect("the disk works");
 }
 
 #[sim::test]

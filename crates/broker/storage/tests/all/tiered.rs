@@ -8,7 +8,7 @@ use host::Disk;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker};
-use storage::{AppendError, AppendInfo, Log, LogConfig, LogDir, Origin, ProducerEntry, Restart, RetentionRules};
+use storage::{AppendError, AppendInfo, FullTruncation, Log, LogConfig, LogDir, Origin, ProducerEntry, RetentionRules};
 
 use crate::support::*;
 
@@ -26,7 +26,7 @@ fn start(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
 
 fn append(log: &Arc<Log>, batch: Bytes, origin: Origin) -> Result<i64, AppendError> {
     let appended = log.append(batch, AppendInfo { origin, ..info() })?;
-    appended.position.wait()?;
+    appended.pending.wait()?;
     Ok(appended.base_offset)
 }
 
@@ -53,7 +53,7 @@ fn filled(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
 
 fn start_after_retention(dir: &LogDir, log: &Log) -> i64 {
     dir.apply_retention().expect("the disk works");
-    log.log_start_offset()
+    log.local_log_start_offset()
 }
 
 #[sim::test]
@@ -83,9 +83,9 @@ fn a_full_disk_frees_only_tiered_segments() {
     disk.set_free_bytes(Some(0));
     wait_until("the disk stays full", || {
         let _ = dir.checkpoint();
-        append(&log, batch(1, 1, 3_500), Origin::Client).is_err() && log.log_start_offset() > 0
+        append(&log, batch(1, 1, 3_500), Origin::Client).is_err() && log.local_log_start_offset() > 0
     });
-    assert_eq!(log.log_start_offset(), 4);
+    assert_eq!(log.local_log_start_offset(), 4);
 }
 
 #[sim::test]
@@ -128,14 +128,14 @@ fn a_copy_starts_again_if_retention_deletes_the_marker_that_it_needs_next() {
     let disk = SimDisk::new();
     let (other, _) = open(&disk, 2).unwrap();
     let copy = other.create_future_log(log.id(), tiered(), 4).unwrap();
-    let (seeding, logs) = (disk.hold_writes(".seed"), (log.clone(), copy.clone()));
+    let (storing, logs) = (disk.hold_writes(".seed"), (log.clone(), copy.clone()));
     let mover = host::threads::spawn("mover", move || while logs.0.copy_to(&logs.1).unwrap() > 0 {}).unwrap();
-    wait_until("the copy gets the open transaction", || seeding.is_reached());
+    wait_until("the copy gets the open transaction", || storing.is_reached());
     log.set_tier(0, 13);
     assert_eq!(start_after_retention(&dir, &log), 13);
-    drop(seeding);
+    drop(storing);
     mover.join().unwrap();
-    assert_eq!((copy.log_start_offset(), copy.log_end_offset(), copy.oldest_open_transaction()), (13, 15, None));
+    assert_eq!((copy.local_log_start_offset(), copy.log_end_offset(), copy.oldest_open_transaction()), (13, 15, None));
 }
 
 #[sim::test]
@@ -144,17 +144,17 @@ fn a_hole_in_tiered_records_only_raises_the_local_start() {
     let (_dir, log) = filled(&disk);
     ["002.log", "006.log"].iter().for_each(|name| disk.flip_bit(&disk.files(name)[0], 8_000).unwrap());
     log.scans().iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
-    log.skip_tiered_holes().unwrap();
-    assert_eq!(log.holes(), [2..3, 6..7]);
+    log.skip_tiered_corrupt_ranges().unwrap();
+    assert_eq!(log.corrupt_ranges(), [2..3, 6..7]);
     log.set_tier(0, 6);
-    log.skip_tiered_holes().unwrap();
-    assert_eq!((log.log_start_offset(), log.holes().first()), (4, Some(&(6..7))));
+    log.skip_tiered_corrupt_ranges().unwrap();
+    assert_eq!((log.local_log_start_offset(), log.corrupt_ranges().first()), (4, Some(&(6..7))));
 }
 
-fn restart(log: &Arc<Log>, producers: &[ProducerEntry]) -> Result<Restart, AppendError> {
+fn full_truncation(log: &Arc<Log>, producers: &[ProducerEntry]) -> Result<FullTruncation, AppendError> {
     let leader_epoch = info().leader_epoch;
     log.become_follower(leader_epoch)?;
-    Ok(Restart { log: Arc::clone(log), offset: 100, leader_epoch, producers: producers.to_vec() })
+    Ok(FullTruncation { log: Arc::clone(log), offset: 100, leader_epoch, producers: producers.to_vec() })
 }
 
 #[sim::test]
@@ -169,14 +169,14 @@ fn new_records_of_a_repeated_epoch_do_not_pass_for_a_tiered_transaction() {
 }
 
 #[sim::test]
-fn logs_share_the_writes_of_their_restarts_but_not_their_errors() {
+fn logs_share_the_writes_of_their_full_truncations_but_not_their_errors() {
     let run = |bad: Option<usize>| {
         let disk = SimDisk::new();
         let (dir, _) = open(&disk, 1).unwrap();
         let logs = [0, 1, 2, 3].map(|number| dir.lead_log(&id("t", number), tiered()).unwrap());
-        let mut restarts = logs.each_ref().map(|log| restart(log, &[]).unwrap());
-        bad.into_iter().for_each(|bad| restarts[bad].offset = i64::MAX);
-        for (number, result) in dir.restart_logs(&restarts).iter().enumerate() {
+        let mut truncations = logs.each_ref().map(|log| full_truncation(log, &[]).unwrap());
+        bad.into_iter().for_each(|bad| truncations[bad].offset = i64::MAX);
+        for (number, result) in dir.truncate_logs_fully(&truncations).iter().enumerate() {
             let expected = if bad == Some(number) { (false, 0) } else { (true, 100) };
             assert_eq!((result.is_ok(), logs[number].log_end_offset()), expected);
         }
@@ -194,7 +194,9 @@ fn start_from_tier(
 ) -> Result<(), AppendError> {
     let leader_epoch = info().leader_epoch;
     let other = dir.create_log(&id("t", 1), tiered())?;
-    dir.restart_logs(&[restart(log, producers)?, restart(&other, &[])?]).into_iter().collect::<Result<(), _>>()?;
+    dir.truncate_logs_fully(&[full_truncation(log, producers)?, full_truncation(&other, &[])?])
+        .into_iter()
+        .collect::<Result<(), _>>()?;
     *end = 100;
     log.become_leader(leader_epoch)?;
     for number in 0..3 {
@@ -222,7 +224,11 @@ fn a_log_that_has_reached_the_end_of_the_tier_has_its_producers_after_any_power_
                 let log = &running.1;
                 assert!(log.log_end_offset() >= end, "{changes} changes");
                 let expected = if log.log_end_offset() >= 100 { (100, producers.clone()) } else { (0, Vec::new()) };
-                assert_eq!((log.log_start_offset(), log.producers()), expected, "{changes} changes, round {round}");
+                assert_eq!(
+                    (log.local_log_start_offset(), log.producers()),
+                    expected,
+                    "{changes} changes, round {round}"
+                );
                 assert_eq!(read_all(log, expected.0).len() as i64, log.log_end_offset() - expected.0);
             }
             if is_complete {

@@ -20,7 +20,7 @@ fn crashed(batches: u64) -> SimDisk {
     let (dir, _) = open(&disk, 1).expect("a new directory");
     let log = dir.lead_log(&id("t", 0), small_segments()).expect("the disk works");
     for number in 0..batches {
-        log.append(batch(number, 1, 10), info()).expect("the append succeeds").position.wait().expect("the disk works");
+        log.append(batch(number, 1, 10), info()).expect("the append succeeds").pending.wait().expect("the disk works");
     }
     disk.kill();
     disk
@@ -87,8 +87,8 @@ fn a_log_keeps_its_producers_while_its_topic_id_is_missing_and_afterwards() {
     let (dir, _) = open(&disk, 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     let builder = BatchBuilder::new(0, Compression::None).producer(5, 0, 0);
-    log.append(builder.append(NOW_MS, None, None, &[]).build(), info()).unwrap().position.wait().unwrap();
-    log.append(batch(1, 1, 10), info()).unwrap().position.wait().unwrap();
+    log.append(builder.append(NOW_MS, None, None, &[]).build(), info()).unwrap().pending.wait().unwrap();
+    log.append(batch(1, 1, 10), info()).unwrap().pending.wait().unwrap();
     // Only the snapshots know the producer after this.
     dir.journal().wait_durable(log.delete_records(1).unwrap().unwrap()).unwrap();
     dir.close().unwrap();
@@ -99,7 +99,7 @@ fn a_log_keeps_its_producers_while_its_topic_id_is_missing_and_afterwards() {
         let log = dir.log(&id("t", 0).topic_partition()).unwrap();
         assert_eq!(log.producers().len(), 1, "start {seed}");
         log.become_leader(info().leader_epoch).unwrap();
-        log.append(batch(seed, 1, 10), info()).unwrap().position.wait().unwrap();
+        log.append(batch(seed, 1, 10), info()).unwrap().pending.wait().unwrap();
         dir.close().unwrap();
         partition_metadata::store(&disk, &path(), id("t", 0).topic_id).unwrap();
     }
@@ -116,7 +116,7 @@ fn a_log_without_a_topic_id_voids_the_broker_epoch_and_survives_a_crash_after_it
     assert_eq!(dir.broker_epoch(), -1);
     dir.adopt_log(&dir.logs()[0], &id("t", 0)).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    log.append(batch(2, 1, 10), info()).unwrap().position.wait().unwrap();
+    log.append(batch(2, 1, 10), info()).unwrap().pending.wait().unwrap();
     disk.kill();
     drop((log, dir));
     check_recovery(&disk, 3);

@@ -61,8 +61,8 @@ struct Known {
     acknowledged_end: i64,
     /// The offset of a truncation that has begun.
     truncating_to: Option<i64>,
-    /// The offset of a restart that has begun.
-    restarting_at: Option<i64>,
+    /// The offset of a full truncation that has begun.
+    truncating_fully_at: Option<i64>,
     /// The offset of a deletion that has begun.
     deleting_to: Option<i64>,
     /// The log no longer has all batches from which its producer state follows.
@@ -126,10 +126,10 @@ impl Known {
 
     fn append(&mut self, log: &Arc<Log>, random: &SeededRandom) -> Result<(), AppendError> {
         let batches: Vec<_> = (0..=random.below(4)).map(|_| self.next_batch(random)).collect();
-        let position = log.append_fetched(batches.concat().into(), self.leader_epoch)?;
+        let pending = log.append_fetched(batches.concat().into(), self.leader_epoch)?;
         // After a lost append, the next batch would look as if it followed a gap.
         if random.below(2) == 0 || self.conditions.full_disk {
-            position.wait()?;
+            pending.wait()?;
             self.acknowledged_end = if log.config().ack_from_memory { self.acknowledged_end } else { self.end() };
             self.history.push("acknowledged".into());
         }
@@ -148,12 +148,12 @@ impl Known {
         Ok(())
     }
 
-    fn restart(&mut self, log: &Arc<Log>, start: i64) -> Result<(), AppendError> {
-        self.restarting_at = Some(start);
-        self.history.push(format!("restart at {start}"));
+    fn truncate_fully(&mut self, log: &Arc<Log>, start: i64) -> Result<(), AppendError> {
+        self.truncating_fully_at = Some(start);
+        self.history.push(format!("truncate_fully at {start}"));
         self.follow(log);
-        log.restart_at(start, self.leader_epoch)?;
-        (self.start, self.acknowledged_end, self.restarting_at, self.has_deleted) = (start, start, None, false);
+        log.truncate_fully_and_start_at(start, self.leader_epoch)?;
+        (self.start, self.acknowledged_end, self.truncating_fully_at, self.has_deleted) = (start, start, None, false);
         self.batches.clear();
         Ok(())
     }
@@ -170,8 +170,8 @@ impl Known {
 
     /// Repeats a failed change. A failed append is truncated instead, as after a change of leaders.
     fn repeat(&mut self, log: &Arc<Log>) -> Result<(), AppendError> {
-        match (self.restarting_at, self.truncating_to, self.deleting_to) {
-            (Some(offset), ..) => self.restart(log, offset),
+        match (self.truncating_fully_at, self.truncating_to, self.deleting_to) {
+            (Some(offset), ..) => self.truncate_fully(log, offset),
             (_, Some(offset), _) => self.truncate(log, offset),
             (.., Some(offset)) => self.delete(log, offset),
             _ => self.truncate(log, log.log_end_offset()),
@@ -181,9 +181,9 @@ impl Known {
     /// Checks the contents of a log after a start, and continues with them.
     fn check(&mut self, log: &Log, context: &str) {
         let context = &format!("{context}, {log:?} after {}", self.history.join(", "));
-        let start = log.log_start_offset();
+        let start = log.local_log_start_offset();
         let found: Vec<Bytes> = read_all(log, start).into_iter().map(|(_, batch)| batch).collect();
-        if self.restarting_at.take().is_some() || self.deleting_to.take() == Some(start) {
+        if self.truncating_fully_at.take().is_some() || self.deleting_to.take() == Some(start) {
             // Some or all records may be removed.
             (self.start, self.acknowledged_end, self.has_deleted) = (start, start, true);
         }
@@ -191,7 +191,7 @@ impl Known {
         let truncating_to = self.truncating_to.take().unwrap_or(i64::MAX);
         let end_min = self.acknowledged_end.min(self.end_below(truncating_to));
         self.batches.retain(|batch| header(batch).last_offset() >= start);
-        assert!(self.batches.starts_with(&found), "{context}: the log has a hole or a truncated batch");
+        assert!(self.batches.starts_with(&found), "{context}: the log has a gap or a truncated batch");
         self.batches = found;
         assert!(self.end() >= end_min, "{context}: the log ends at {}, but {end_min} was acknowledged", self.end());
         self.acknowledged_end = self.end();
@@ -226,7 +226,7 @@ impl Known {
 
     fn change(&mut self, dir: &LogDir, log: &Arc<Log>, random: &SeededRandom) -> Result<(), AppendError> {
         match random.below(40) {
-            0 => self.restart(log, random.below(100) as i64),
+            0 => self.truncate_fully(log, random.below(100) as i64),
             1..7 => self.truncate(log, self.recent_offset(random)),
             7..11 => {
                 self.history.push("checkpoint".into());
@@ -315,7 +315,7 @@ fn after_lost_appends_even_a_truncation_without_records_to_remove_fails() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    let append = |number| log.append(batch(number, 1, 10), info()).unwrap().position.wait();
+    let append = |number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait();
     append(1).unwrap();
     disk.fail_writes("yeoul.journal", io::ErrorKind::Other);
     append(2).unwrap_err();
@@ -331,7 +331,7 @@ fn truncations_of_many_logs_share_their_flushes() {
     let logs: Vec<_> = (0..100).map(|partition| dir.lead_log(&id("t", partition), small_segments()).unwrap()).collect();
     for log in &logs {
         for number in 0..3 {
-            log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap();
+            log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
         }
         log.become_follower(4).unwrap();
     }
@@ -349,7 +349,7 @@ fn a_deleted_log_does_not_interrupt_the_truncations_of_other_logs() {
     let (dir, _) = open(&SimDisk::new(), 1).unwrap();
     let truncations = ["kept", "deleted"].map(|topic| {
         let log = dir.lead_log(&id(topic, 0), small_segments()).unwrap();
-        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap());
+        (0..2).for_each(|number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap());
         log.become_follower(4).unwrap();
         (log, 1, 4)
     });
@@ -364,7 +364,7 @@ fn a_truncation_within_a_batch_removes_the_whole_batch() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    let append = |number| log.append(batch(number, 5, 10), info()).unwrap().position.wait().unwrap();
+    let append = |number| log.append(batch(number, 5, 10), info()).unwrap().pending.wait().unwrap();
     for _ in 0..2 {
         (0..2).for_each(append);
         truncate(&log, 8).unwrap();
@@ -387,8 +387,7 @@ fn a_start_flushes_a_truncation_that_is_only_in_the_page_cache() {
             let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
             (dir, log)
         };
-        let append =
-            |log: &Arc<Log>, number| log.append(batch(number, 1, 10), info()).unwrap().position.wait().unwrap();
+        let append = |log: &Arc<Log>, number| log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
         let (dir, log) = start();
         (0..3).for_each(|number| append(&log, number));
         dir.checkpoint().unwrap();

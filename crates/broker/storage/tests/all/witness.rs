@@ -38,7 +38,11 @@ fn follow(dir: &LogDir, log_start: i64, first: i64, confirmed: &mut Confirmed) -
 
 fn check(dir: &LogDir, log_start: i64, first: i64, confirmed: &Confirmed) {
     let Some(log) = dir.log(&id("t", 0).topic_partition()) else { return assert_eq!(confirmed.batches, 0) };
-    assert!([confirmed.log_start, log_start].contains(&log.log_start_offset()), "{}", log.log_start_offset());
+    assert!(
+        [confirmed.log_start, log_start].contains(&log.local_log_start_offset()),
+        "{}",
+        log.local_log_start_offset()
+    );
     // The witness discards a log that it has never confirmed.
     if confirmed.batches > 0 {
         assert_eq!(log.epochs().first().map(|it| (it.epoch, it.start_offset)), Some((2, first)));

@@ -9,7 +9,7 @@ use flate2::write::DeflateEncoder;
 const MAGIC: &[u8] = b"Obj\x01";
 /// The marker after each block. A file has one block, so no reader searches for the marker.
 const SYNC: &[u8; 16] = b"yeoul-lake-avro1";
-const INFLATED_BYTES_MAX: u64 = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 
 /// Encodes values.
 #[derive(Default)]
@@ -118,7 +118,7 @@ pub fn read_file<T>(file: &[u8], mut decode: impl FnMut(&mut Decoder) -> Option<
         return Some(Vec::new());
     }
     let (count, mut block) = (file.long()?, Vec::new());
-    DeflateDecoder::new(file.bytes()?).take(INFLATED_BYTES_MAX).read_to_end(&mut block).ok()?;
+    DeflateDecoder::new(file.bytes()?).take(DECOMPRESSED_BYTES_MAX).read_to_end(&mut block).ok()?;
     let mut block = Decoder(&block);
     let records = (0..count).map(|_| decode(&mut block)).collect::<Option<_>>()?;
     (block.0.is_empty() && file.0 == SYNC).then_some(records)

@@ -18,7 +18,7 @@ use crate::iceberg::metadata::{Position, Progress};
 use crate::rows::Row;
 
 /// The maximum size of a decompressed batch.
-const INFLATED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 /// A header needs 2 bytes in a batch, but 64 bytes in memory.
 const HEADERS_MAX: usize = 100_000;
 const TOO_MANY_HEADERS: &str = "the record has more than 100,000 headers, and `_headers` lacks the others";
@@ -242,7 +242,7 @@ impl Cursor {
     ) -> std::result::Result<Option<i64>, BatchError> {
         let before = (self.rows.len(), self.bytes);
         let epoch = header.partition_leader_epoch;
-        let (header, payload) = match open_batch(header, batch, INFLATED_BYTES_MAX)? {
+        let (header, payload) = match open_batch(header, batch, DECOMPRESSED_BYTES_MAX)? {
             (header, Cow::Borrowed(payload)) => (header, batch.slice_ref(payload)),
             (header, Cow::Owned(payload)) => (header, payload.into()),
         };

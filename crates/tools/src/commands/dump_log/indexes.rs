@@ -11,7 +11,7 @@ use super::{at, name_of, offset_in, read, titled};
 use crate::terminal::failure::Failure;
 
 /// The limit on the decompressed size of a batch.
-const INFLATED_BYTES_MAX: usize = 1 << 30;
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// The checks and the output that the flags request.
 #[derive(Clone, Copy, Debug)]
@@ -228,7 +228,7 @@ fn batch_with(segment: &[u8], position: i32, offset: i64) -> Result<Option<Batch
 fn latest(batch: &Batch<'_>) -> Result<i64, Failure> {
     let mut latest = -1;
     let bytes = Bytes::copy_from_slice(&batch.bytes);
-    for record in records(&bytes, INFLATED_BYTES_MAX).map_err(Failure::failed)? {
+    for record in records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(Failure::failed)? {
         latest = latest.max(record.map_err(Failure::failed)?.timestamp);
     }
     Ok(latest)

@@ -14,7 +14,7 @@ use crate::java;
 use crate::terminal::failure::Failure;
 
 /// The limit on the decompressed size of a batch.
-const INFLATED_BYTES_MAX: usize = 1 << 30;
+const DECOMPRESSED_BYTES_MAX: usize = 1 << 30;
 
 /// The text for the missing value of a coordinator record.
 const TOMBSTONE: &str = "<DELETE>";
@@ -111,11 +111,11 @@ impl Gaps {
 fn write_records(batch: &Batch<'_>, contents: &Contents, gaps: &mut Gaps, out: &mut impl Write) -> Result<(), Failure> {
     let bytes = Bytes::copy_from_slice(&batch.bytes);
     let checksums = match batch.header.is_legacy() {
-        true => legacy_checksums(&bytes, INFLATED_BYTES_MAX).map_err(Failure::failed)?,
+        true => legacy_checksums(&bytes, DECOMPRESSED_BYTES_MAX).map_err(Failure::failed)?,
         false => Vec::new(),
     };
     let mut checksums = checksums.into_iter();
-    for record in records(&bytes, INFLATED_BYTES_MAX).map_err(Failure::failed)? {
+    for record in records(&bytes, DECOMPRESSED_BYTES_MAX).map_err(Failure::failed)? {
         let record = record.map_err(Failure::failed)?;
         gaps.add(record.offset);
         write_record(&batch.header, &record, checksums.next(), contents, out)?;

@@ -161,7 +161,7 @@ impl<'a> Download<'a> {
             let folder = Folder::new(&self.cluster_id, id.topic_id, tiers.generation(id.topic_id)?, id.partition);
             let pointer = tiers.pointer(id.topic_id, id.partition)?.clone();
             let epoch = log.epochs().iter().rfind(|it| it.start_offset < pointer.end).map(|it| it.epoch);
-            Some(Replica { id, folder, pointer, offsets: log.log_start_offset()..log.log_end_offset(), epoch })
+            Some(Replica { id, folder, pointer, offsets: log.local_log_start_offset()..log.log_end_offset(), epoch })
         });
         let mut replicas: Vec<_> = replicas.collect();
         replicas.sort_by_key(|it| (it.id.topic.clone(), it.id.partition));

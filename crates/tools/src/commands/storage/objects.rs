@@ -92,6 +92,6 @@ pub(super) fn erased_records(image: &Image, topic_id: Uuid, partition: i32) -> E
 
 /// Removes the erased records from batches of the object `key`. The result has only whole batches.
 pub(super) fn without(erased: &ErasedRecords, key: &str, batches: Bytes) -> Result<Bytes, Fault> {
-    let kept = tier::erasure::without(erased, &batches, *storage::INFLATED_BYTES_MAX);
+    let kept = tier::erasure::without(erased, &batches, *storage::DECOMPRESSED_BYTES_MAX);
     Ok(kept.map_err(|error| Fault::damage(key, error))?.unwrap_or(batches))
 }

@@ -25,7 +25,7 @@ const VERSIONS_MAX: usize = 64;
 /// Binary keys can resemble millions of schema ids.
 const CHECKED_IDS_MAX: usize = 100;
 /// The limit of the scan, which refuses a larger batch.
-const INFLATED_BYTES_MAX: usize = 256 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 const ONE_ID: &str = "the key seems to start with a schema id. Its records under other ids stay. \
     To select all of them, pass the text of `_key` in `yeoul sql` to --key.";
@@ -184,7 +184,7 @@ impl Key {
         for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
             let Records::Bytes(bytes) = &data.records else { continue };
             for (_, batch) in Batches::new(bytes).map_while(Result::ok).filter(|(header, _)| !header.is_control()) {
-                let records = records(&bytes.slice_ref(batch), INFLATED_BYTES_MAX);
+                let records = records(&bytes.slice_ref(batch), DECOMPRESSED_BYTES_MAX);
                 for record in records.into_iter().flatten().map_while(Result::ok) {
                     self.compare(data.partition_index, &record).await?;
                 }

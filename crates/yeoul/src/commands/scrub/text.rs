@@ -66,5 +66,5 @@ fn row(replica: &DamagedReplica) -> Vec<String> {
         RepairState::Lost => "no copy".to_owned(),
     };
     let (broker, partition) = (replica.broker.to_string(), replica.partition.to_string());
-    vec![broker, printable(&replica.topic), partition, offset_list(&replica.holes), state]
+    vec![broker, printable(&replica.topic), partition, offset_list(&replica.corrupt_ranges), state]
 }

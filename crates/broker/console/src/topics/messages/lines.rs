@@ -14,7 +14,7 @@ use sql::window::{Window, length};
 
 use super::found::offset_of;
 use super::reading::{FETCH_TIMEOUT, RESPONSE_BYTES_MAX, request, sort_out};
-use super::scan::{Answer, INFLATED_BYTES_MAX, Read};
+use super::scan::{Answer, DECOMPRESSED_BYTES_MAX, Read};
 use crate::prelude::*;
 use crate::queries::{DURATION_MAX, Run};
 use crate::schemas::{BATCH_RECORDS, Decoding, Output};
@@ -211,7 +211,7 @@ impl Step {
     }
 
     fn accept_batch(&mut self, partition: i32, header: &BatchHeader, batch: &[u8], wanted: &Range<i64>) -> Result<()> {
-        let opened = verify(batch).and_then(|_| open_batch(header, batch, INFLATED_BYTES_MAX));
+        let opened = verify(batch).and_then(|_| open_batch(header, batch, DECOMPRESSED_BYTES_MAX));
         let (header, payload) = opened.map_err(|error| self.unreadable(partition, header, &error))?;
         let mut records = RecordRefs::new(header.records_count, &payload).peekable();
         while records.peek().is_some() && !self.is_too_large() {

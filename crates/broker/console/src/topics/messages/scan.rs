@@ -20,7 +20,7 @@ use super::found::{Extraction, Found, Transaction, offset_of};
 use crate::schemas::{BATCH_RECORDS, Fields};
 
 /// The limit on the decompressed size of a batch.
-pub(crate) const INFLATED_BYTES_MAX: usize = 32 << 20;
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 /// The size of the first and of the largest fetch from a partition. The first batch of an answer can be larger.
 const FETCH_BYTES: Range<usize> = 32 << 10..2 << 20;
 /// The limit on the bytes that all fetches of a round ask for. Most answers are much smaller than their limit.
@@ -272,7 +272,7 @@ impl Scan {
         decode: &mut Decode,
     ) -> Result<i64, BatchError> {
         verify(batch.bytes)?;
-        let (header, payload) = open_batch(&batch.header, batch.bytes, INFLATED_BYTES_MAX)?;
+        let (header, payload) = open_batch(&batch.header, batch.bytes, DECOMPRESSED_BYTES_MAX)?;
         let extraction = self.extraction;
         let matches = Vec::from(self.matches(&header, &payload, unread, decode)?);
         // A search decodes its matches twice, because their whole texts could need too much memory.

@@ -147,7 +147,7 @@ pub fn has_topic(image: &Image, name: &str) -> bool {
 
 /// Reads and verifies all batches of the log.
 pub fn batches(log: &Log) -> Vec<(BatchHeader, Bytes)> {
-    let mut offset = log.log_start_offset();
+    let mut offset = log.local_log_start_offset();
     let mut all = Vec::new();
     loop {
         let request = ReadRequest { offset, max_bytes: 1 << 20, min_one_batch: true, up_to: ReadLimit::LogEnd };

@@ -135,7 +135,7 @@ fn another_leader_aborts_an_open_transaction() {
 /// Makes changes until the log of the leader starts after an offset.
 async fn expire_records(cluster: &Cluster, offset: i64) {
     let quorum = cluster.quorum(cluster.leader().await);
-    while quorum.log().log_start_offset() <= offset {
+    while quorum.log().local_log_start_offset() <= offset {
         cluster.create_topic(&format!("topic-{}", quorum.log_end_offset())).await;
     }
 }
@@ -175,7 +175,7 @@ fn the_power_can_fail_at_any_point_while_a_snapshot_replaces_the_log() {
             cluster.lose_power(&[leader]).await;
             cluster.start(leader).await.expect("a working disk");
             let quorum = cluster.quorum(leader);
-            assert!(quorum.high_watermark() <= committed || quorum.log().log_start_offset() > committed);
+            assert!(quorum.high_watermark() <= committed || quorum.log().local_log_start_offset() > committed);
         });
         if !was_interrupted {
             return;

@@ -121,7 +121,7 @@ fn conditions(broker: &Broker, call: &Call, access: &Access, request: &FetchRequ
 
 fn read_limit(request: &FetchRequest) -> ReadLimit {
     match follower_id(request) {
-        Some(_) => ReadLimit::Shared,
+        Some(_) => ReadLimit::Follower,
         None if request.isolation_level == READ_COMMITTED => ReadLimit::LastStable,
         None => ReadLimit::HighWatermark,
     }
@@ -265,7 +265,7 @@ struct Bounds {
 impl Bounds {
     /// Whether the response for a follower is full enough. Searching the files of all partitions for a batch that fits would only delay it.
     fn is_nearly_reached(self, bytes: usize, partition_bytes_max: usize) -> bool {
-        self.up_to == ReadLimit::Shared && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
+        self.up_to == ReadLimit::Follower && self.bytes_max.saturating_sub(bytes) < bytes.min(partition_bytes_max)
     }
 }
 
@@ -562,7 +562,7 @@ impl Fetch {
             }
         };
         // As in Kafka, the bytes for followers do not count as consumed.
-        meter.fetched(if self.bounds.up_to == ReadLimit::Shared { 0 } else { slice.data.len() });
+        meter.fetched(if self.bounds.up_to == ReadLimit::Follower { 0 } else { slice.data.len() });
         let in_file = match &slice.data {
             SliceData::Empty => return None,
             SliceData::Memory(_) => false,
@@ -681,7 +681,7 @@ fn read_one(reader: TierReader, target: &Target, bounds: Bounds, bytes_before: u
     let RequestedPartition { fetch_offset: offset, bytes_max, last_fetched_epoch, .. } = target.requested;
     let left = bounds.bytes_max.saturating_sub(bytes_before);
     // The rules of the replica have already checked a follower's position in this leader epoch, also if it was parked since.
-    let has_epoch = bounds.up_to != ReadLimit::Shared && last_fetched_epoch >= 0;
+    let has_epoch = bounds.up_to != ReadLimit::Follower && last_fetched_epoch >= 0;
     let epoch_end = has_epoch.then(|| reader.cached_end_of_epoch(partition, last_fetched_epoch, offset)).transpose();
     let diverging = match (target.diverging, epoch_end) {
         (Some(EpochEnd { epoch, end_offset }), _) => Some(EpochEndOffset { epoch, end_offset }),

@@ -168,7 +168,7 @@ fn look_up(
     version: i16,
 ) -> Result<Lookup, ErrorCode> {
     let up_to = read_limit(request);
-    let is_follower = up_to == ReadLimit::Shared;
+    let is_follower = up_to == ReadLimit::Follower;
     let is_from_witness = || is_follower && broker.node.published().image.cluster.witness() == Some(request.replica_id);
     let spec = match spec_of(requested.timestamp, version)? {
         // A witness has no store.
@@ -211,7 +211,7 @@ fn spec_of(timestamp: i64, version: i16) -> Result<OffsetSpec, ErrorCode> {
 fn read_limit(request: &ListOffsetsRequest) -> ReadLimit {
     match (request.replica_id, request.isolation_level) {
         (_, READ_COMMITTED) => ReadLimit::LastStable,
-        (0.., _) => ReadLimit::Shared,
+        (0.., _) => ReadLimit::Follower,
         _ => ReadLimit::HighWatermark,
     }
 }

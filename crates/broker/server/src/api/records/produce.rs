@@ -24,7 +24,7 @@ use protocol::messages::produce_response::{BatchIndexAndErrorMessage, PartitionP
 use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::records::BatchHeader;
 use protocol::{ErrorCode, Message, Reader, Uuid};
-use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, Position};
+use storage::{AppendError, AppendInfo, Appended, LogDir, Origin, PendingAppend};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -377,7 +377,7 @@ fn accepted(index: i32, partition: &Partition, appended: &Appended) -> Partition
         index,
         base_offset: appended.base_offset,
         log_append_time_ms: appended.log_append_time_ms,
-        log_start_offset: partition.tier().map_or(appended.log_start_offset, |tier| tier.pointer.start),
+        log_start_offset: partition.tier().map_or(appended.local_log_start_offset, |tier| tier.pointer.start),
         ..Default::default()
     }
 }
@@ -413,34 +413,34 @@ fn includes_log_start(error: ErrorCode) -> bool {
     )
 }
 
-/// The positions that must be acknowledged before the response is sent, by log directory.
+/// The appends that must be acknowledged before the response is sent, by log directory.
 #[derive(Default)]
 struct Unacknowledged {
     /// The first topic with an appended batch.
     topic: Option<Arc<str>>,
-    positions: Vec<(Arc<Acknowledgements>, Vec<Position>)>,
+    appends: Vec<(Arc<Acknowledgements>, Vec<PendingAppend>)>,
 }
 
 impl Unacknowledged {
     fn is_empty(&self) -> bool {
-        self.positions.is_empty()
+        self.appends.is_empty()
     }
 
     fn add(&mut self, acks: i16, partition: &Partition, appended: &Appended) {
         self.topic.get_or_insert_with(|| Arc::clone(&partition.log.id().topic));
         if acks != 0 {
-            let (acknowledgements, position) = (&partition.acknowledgements, appended.position.clone());
-            match self.positions.iter_mut().find(|(known, _)| Arc::ptr_eq(known, acknowledgements)) {
-                Some((_, positions)) => positions.push(position),
-                None => self.positions.push((Arc::clone(acknowledgements), vec![position])),
+            let (acknowledgements, pending) = (&partition.acknowledgements, appended.pending.clone());
+            match self.appends.iter_mut().find(|(known, _)| Arc::ptr_eq(known, acknowledgements)) {
+                Some((_, appends)) => appends.push(pending),
+                None => self.appends.push((Arc::clone(acknowledgements), vec![pending])),
             }
         }
     }
 
     /// Returns whether all records were acknowledged.
     async fn acknowledged(&mut self) -> bool {
-        let wait = |(acknowledgements, positions): (Arc<Acknowledgements>, _)| acknowledgements.wait(positions);
-        let waits: Vec<_> = std::mem::take(&mut self.positions).into_iter().map(wait).collect();
+        let wait = |(acknowledgements, appends): (Arc<Acknowledgements>, _)| acknowledgements.wait(appends);
+        let waits: Vec<_> = std::mem::take(&mut self.appends).into_iter().map(wait).collect();
         let mut all = true;
         for wait in waits {
             all &= wait.await.unwrap_or(false);

@@ -13,7 +13,7 @@ use share_partition::{Acquired, Key, LogBatch, LogKeys};
 use crate::Broker;
 
 /// The limit for a decompressed batch. A task opens no further batch after it has decompressed this many bytes.
-const INFLATED_BYTES_MAX: usize = 32 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 
 /// Runs work that opens batches. If it must decompress them, it waits for a permit and uses a thread that serves no connections.
 pub(super) async fn with_opened<T: Send + 'static>(
@@ -36,18 +36,18 @@ pub(super) fn is_compressed(batch: &Bytes) -> bool {
 /// Counts the bytes that one task decompresses.
 #[derive(Default)]
 struct Opener {
-    inflated_bytes: usize,
+    decompressed_bytes: usize,
 }
 
 impl Opener {
     fn is_exhausted(&self) -> bool {
-        self.inflated_bytes >= INFLATED_BYTES_MAX
+        self.decompressed_bytes >= DECOMPRESSED_BYTES_MAX
     }
 
     /// Returns `None` for a batch that is damaged or too large.
     fn open<'a>(&mut self, batch: &'a [u8]) -> Option<(BatchHeader, Cow<'a, [u8]>)> {
-        let opened = open_batch(&verify(batch).ok()?, batch, INFLATED_BYTES_MAX).ok();
-        self.inflated_bytes += opened.as_ref().map_or(INFLATED_BYTES_MAX, |(_, payload)| payload.len());
+        let opened = open_batch(&verify(batch).ok()?, batch, DECOMPRESSED_BYTES_MAX).ok();
+        self.decompressed_bytes += opened.as_ref().map_or(DECOMPRESSED_BYTES_MAX, |(_, payload)| payload.len());
         opened
     }
 

@@ -26,7 +26,7 @@ impl PartitionLog {
     }
 
     fn is_empty(&self) -> bool {
-        self.log.log_start_offset() >= self.log.log_end_offset()
+        self.log.local_log_start_offset() >= self.log.log_end_offset()
     }
 }
 

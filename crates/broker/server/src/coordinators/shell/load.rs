@@ -25,7 +25,7 @@ pub(crate) enum LoadError {
 /// Replays the whole log into the partition's coordinator. Can wait for the disk if the log [is cold](storage::Log::is_cold).
 pub(super) fn run(partition: &Partition<impl CoordinatorState>) {
     let end = partition.log().log_end_offset();
-    let mut load = Load { partition, loader: Loader::new(), offset: partition.log().log_start_offset() };
+    let mut load = Load { partition, loader: Loader::new(), offset: partition.log().local_log_start_offset() };
     match load.feed_up_to(end) {
         Ok(true) => {
             load.report(end);

@@ -334,7 +334,7 @@ impl<S: CoordinatorState> Partition<S> {
     /// Records count as appended only when they are durable. After a disk error, later records can get the same offsets.
     fn await_flush(&self, appended: &Appended, correlations: Vec<u64>) {
         let (mailbox, last_offset) = (self.mailbox.clone(), appended.last_offset);
-        appended.position.when_acknowledged(Box::new(move |result| {
+        appended.pending.when_acknowledged(Box::new(move |result| {
             let last_offset = result.map(|()| last_offset).map_err(|error| error.code());
             mailbox.push(AppendOutcome { correlations, last_offset });
         }));

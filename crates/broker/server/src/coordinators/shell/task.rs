@@ -33,7 +33,7 @@ pub(super) async fn run(
 
 async fn load_now(partition: Arc<Partition<impl CoordinatorState>>, loads: &Semaphore) {
     let log = partition.log();
-    if !log.is_cold(log.log_start_offset()) {
+    if !log.is_cold(log.local_log_start_offset()) {
         return load::run(&partition);
     }
     // The semaphore is never closed, and loading without a permit would be harmless.

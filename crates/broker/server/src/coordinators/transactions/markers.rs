@@ -57,7 +57,7 @@ fn append(
 }
 
 async fn committed(broker: &Broker, (partition, appended): (Arc<Partition>, Appended)) -> Result<(), ErrorCode> {
-    if partition.acknowledgements.wait(vec![appended.position]).await != Ok(true) {
+    if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
     broker

@@ -135,7 +135,7 @@ impl ChangeLog {
 }
 
 fn catch_up(history: &mut Option<History>, quorum: &Quorum) -> Result<(), QuorumError> {
-    let history = match history.take_if(|known| known.end_offset >= quorum.log().log_start_offset()) {
+    let history = match history.take_if(|known| known.end_offset >= quorum.log().local_log_start_offset()) {
         Some(known) => history.insert(known),
         None => quorum.oldest_state().map(|(offset, records)| history.insert(History::at(offset, records)))?,
     };

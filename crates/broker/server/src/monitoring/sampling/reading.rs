@@ -142,7 +142,7 @@ fn read_logs(broker: &Broker) -> (Vec<TopicReading>, Vec<DiskReading>) {
 /// Estimates the local bytes from an offset on. The exact figure would need the index file.
 fn bytes_from(log: &Log, size_bytes: u64, offset: i64) -> u64 {
     let end = log.log_end_offset();
-    let share = (end - offset) as f64 / (end - log.log_start_offset()).max(1) as f64;
+    let share = (end - offset) as f64 / (end - log.local_log_start_offset()).max(1) as f64;
     (size_bytes as f64 * share.clamp(0.0, 1.0)) as u64
 }
 

@@ -82,7 +82,7 @@ impl Entry {
     /// Returns `None` if the fetch must read the partition.
     fn parked(&self, up_to: ReadLimit) -> Option<Answer> {
         let Checked { log, tier_start, .. } = self.checked.as_ref()?;
-        let (high_watermark, local_start) = (log.high_watermark(), log.log_start_offset());
+        let (high_watermark, local_start) = (log.high_watermark(), log.local_log_start_offset());
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
         let end = if up_to == ReadLimit::LastStable { last_stable_offset } else { high_watermark };
         let log_start_offset = tier_start.unwrap_or(local_start);

@@ -59,7 +59,7 @@ impl Faults {
     }
 
     pub(super) fn update(&self, node_id: i32, replicas: &[Arc<LocalReplica>], directories: &Directories, now_ms: i64) {
-        let saved = directories.online().flat_map(|opened| opened.dir.cut_record_dirs());
+        let saved = directories.online().flat_map(|opened| opened.dir.quarantine_dirs());
         let mut current: Vec<_> = saved.filter_map(|dir| of_saved_records(&dir, node_id)).collect();
         for replica in replicas {
             current.extend(replica.faults(now_ms).into_iter().map(|(fault, id)| of_log(&replica.log(), fault, id)));

@@ -302,7 +302,7 @@ impl Fetcher {
         answers
     }
 
-    /// A witness stores the producers of the history before its first batch, because a returning broker takes its seed from the witness.
+    /// A witness stores the producers of the history before its first batch, because a returning broker takes its base snapshot from the witness.
     async fn copy_history(&self, answered: &mut Answered) {
         let FetchPosition { offset, last_fetched_epoch, leader_epoch, .. } = answered.position;
         let Ok(first) = BatchHeader::parse(&answered.records) else { return };
@@ -311,7 +311,7 @@ impl Fetcher {
         }
         let end = first.next_offset();
         if let Err(error) =
-            truncations::copy_seed(&self.node, self.id.leader, &answered.replica, leader_epoch, end).await
+            truncations::copy_base_snapshot(&self.node, self.id.leader, &answered.replica, leader_epoch, end).await
         {
             (answered.answer, answered.records) = (FetchAnswer::Error(error), Bytes::new());
         }
@@ -360,7 +360,7 @@ impl Fetcher {
 }
 
 fn add_offsets(partition: &mut FetchPartition, log: &Log) {
-    partition.log_start_offset = log.log_start_offset();
+    partition.log_start_offset = log.local_log_start_offset();
     // The leader then reports each new high watermark at once. Only followers with consumers need this additional round trip.
     if log.has_consumers() {
         partition.high_watermark = log.high_watermark();
@@ -399,7 +399,7 @@ async fn store(node: &Arc<Node>, leader: i32, answers: Vec<Answered>) {
     let (mut appended, mut diverged) = (Vec::new(), Vec::new());
     for Answered { replica, position, answer, records } in &answers {
         match replica.fetch_answered(position, *answer, records) {
-            Some(DiskWork::Flush(position)) => appended.push(position),
+            Some(DiskWork::Flush(pending)) => appended.push(pending),
             Some(DiskWork::Truncate(truncation)) => diverged.push((Arc::clone(replica), truncation)),
             None => {}
         }

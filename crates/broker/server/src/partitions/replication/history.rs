@@ -22,20 +22,20 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
 
 async fn restore(node: &Node, replica: &LocalReplica) {
     let log = replica.log();
-    let Some(seed) = find(node, replica, log.history_end()).await else { return };
+    let Some(snapshot) = find(node, replica, log.history_end()).await else { return };
     // After an error, the log still lacks its history.
-    let _ = quorum::spawn_blocking(move || log.store_history(seed)).await;
+    let _ = quorum::spawn_blocking(move || log.store_history(snapshot)).await;
 }
 
-/// Asks the replicas that have all committed records. Returns an empty seed if all have lost theirs, and `None` while one is silent.
+/// Asks the replicas that have all committed records. Returns an empty snapshot if all have lost theirs, and `None` while one is silent.
 async fn find(node: &Node, replica: &LocalReplica, offset: i64) -> Option<Vec<ProducerEntry>> {
     let committed = node.quorum.image();
     let partition = committed.image.topics.by_id(replica.id.0)?.partition(replica.id.1)?;
     let peers = Vec::from_iter(partition.isr.iter().chain(partition.elr.iter()).copied().filter(|id| *id != node.id));
     let mut is_lost = true;
     for peer in peers {
-        match peer_reads::seed(node, peer, replica.id, offset).await {
-            Ok(seed) => return Some(seed),
+        match peer_reads::base_snapshot(node, peer, replica.id, offset).await {
+            Ok(snapshot) => return Some(snapshot),
             Err(error) => is_lost &= error == peer_reads::LACKS_HISTORY,
         }
     }

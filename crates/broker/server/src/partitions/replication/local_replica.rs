@@ -15,7 +15,7 @@ use replica::{
     AlteredIsr, Effect, EpochEnd, FetchAnswer, FetchPosition, FirstBatch, FollowerFetch, Gap, LogOffsets, Now,
     PartitionState, Replica, Settings, TierRange,
 };
-use storage::{AppendError, LeadershipError, Log, Lsn, Position, ReadLimit, Watch};
+use storage::{AppendError, LeadershipError, Log, Lsn, PendingAppend, ReadLimit, Watch};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -23,7 +23,7 @@ use super::fetch_plan::FAILURES_BEFORE_WARNING;
 use super::fetcher::FetcherId;
 use super::lanes::{FetcherLink, Lane};
 use super::proposals::Proposal;
-use super::truncations::{Cut, Truncation};
+use super::truncations::{Truncation, TruncationKind};
 use super::witness::Witness;
 use super::{PartitionId, Shared};
 use crate::log_dirs::directories::OpenDirectory;
@@ -113,7 +113,7 @@ impl Location {
     fn new(replica: Weak<LocalReplica>, log: &Arc<Log>, directory: &OpenDirectory) -> Arc<Location> {
         let changed = move || replica.upgrade().iter().for_each(|replica| replica.log_advanced());
         // The clocks of the followers start with the append. Otherwise their disks would seem quicker than the leader's.
-        let _flushes = log.watch_up_to(ReadLimit::Shared, Arc::new(changed));
+        let _flushes = log.watch_up_to(ReadLimit::Follower, Arc::new(changed));
         Arc::new(Location { log: Arc::clone(log), directory: directory.clone(), _flushes })
     }
 }
@@ -135,7 +135,7 @@ struct State {
 
 /// Work on the disk that must end before a follower fetches again.
 pub(super) enum DiskWork {
-    Flush(Position),
+    Flush(PendingAppend),
     Truncate(Truncation),
 }
 
@@ -253,9 +253,9 @@ impl LocalReplica {
     fn now(&self, state: &State) -> Now {
         let log = &self.location.load().log;
         let flushed = log.acknowledged_end();
-        let end = if state.leads { log.readable_end(ReadLimit::Shared) } else { log.log_end_offset() };
+        let end = if state.leads { log.readable_end(ReadLimit::Follower) } else { log.log_end_offset() };
         // A truncation on another thread changes the offsets separately.
-        let (start, flushed) = (log.log_start_offset().min(end), flushed.min(end));
+        let (start, flushed) = (log.local_log_start_offset().min(end), flushed.min(end));
         let first_epoch = self.shared.witness.as_ref().and_then(|_| log.epochs().first().copied());
         let first_batch = first_epoch.map(|first| FirstBatch { offset: first.start_offset, epoch: first.epoch });
         let latest_epoch = log.latest_epoch();
@@ -267,7 +267,7 @@ impl LocalReplica {
     /// `records` are the records in the leader's answer, if the input was an answer.
     fn execute(&self, state: &mut State, records: &Bytes) -> Option<DiskWork> {
         let mut work = None;
-        let cut = |offset, leader_epoch, cut| Some(DiskWork::Truncate(Truncation { offset, leader_epoch, cut }));
+        let truncate = |offset, leader_epoch, kind| Some(DiskWork::Truncate(Truncation { offset, leader_epoch, kind }));
         while let Some(effect) = state.rules.next_effect() {
             match effect {
                 Effect::Fetch { position, backoff, .. } => {
@@ -279,9 +279,15 @@ impl LocalReplica {
                     state.failures = state.failures.saturating_add(1);
                 }
                 Effect::AppendFetched { leader_epoch } => work = self.append(state, records, leader_epoch),
-                Effect::Truncate { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::End),
-                Effect::StartAgainAt { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::All),
-                Effect::StartAnew { offset, leader_epoch } => work = cut(offset, leader_epoch, Cut::NewCopy),
+                Effect::Truncate { offset, leader_epoch } => {
+                    work = truncate(offset, leader_epoch, TruncationKind::Suffix)
+                }
+                Effect::StartAgainAt { offset, leader_epoch } => {
+                    work = truncate(offset, leader_epoch, TruncationKind::Full)
+                }
+                Effect::StartAnew { offset, leader_epoch } => {
+                    work = truncate(offset, leader_epoch, TruncationKind::NewCopy)
+                }
                 Effect::RaiseLogStart { offset } => {
                     // After a failure, the next tick repeats the effect.
                     state.new_log_start = self.log().follow_log_start(offset).ok().flatten();
@@ -303,9 +309,9 @@ impl LocalReplica {
     fn append(&self, state: &mut State, records: &Bytes, leader_epoch: i32) -> Option<DiskWork> {
         let end = self.log().log_end_offset();
         match self.log().append_fetched(records.clone(), leader_epoch) {
-            Ok(position) if self.log().log_end_offset() > end => {
+            Ok(pending) if self.log().log_end_offset() > end => {
                 state.failures = 0;
-                return Some(DiskWork::Flush(position));
+                return Some(DiskWork::Flush(pending));
             }
             Err(AppendError::Leadership(_)) => {}
             Err(_) if self.location.load().directory.is_full() => self.shared.withdrawals.put(self.id, ()),
@@ -349,8 +355,8 @@ impl LocalReplica {
             if is_full_leader || rules.wants_to_withdraw() {
                 self.shared.withdrawals.put(self.id, ());
             }
-            if self.log().spent_epoch() == Some(rules.leader_epoch()) {
-                self.shared.spent_epochs.put(self.id, rules.leader_epoch());
+            if self.log().fenced_epoch() == Some(rules.leader_epoch()) {
+                self.shared.fenced_epochs.put(self.id, rules.leader_epoch());
             }
             if rules.check_produce() == Err(ErrorCode::NotEnoughReplicas) {
                 // Producers may have waited for a witness in vain.
@@ -363,11 +369,11 @@ impl LocalReplica {
         self.state.lock().rules.is_readable(leader_epoch)
     }
 
-    /// Returns the end of a leader epoch in the records that this replica has stored or shared.
+    /// Returns the end of a leader epoch in the records that this replica has stored or made fetchable.
     pub(super) fn epoch_end(&self, epoch: i32) -> Option<EpochEnd> {
         let log = &self.location.load().log;
         let (epoch, end_offset) = log.end_offset_for_epoch(epoch)?;
-        Some(EpochEnd { epoch, end_offset: end_offset.min(log.readable_end(ReadLimit::Shared)) })
+        Some(EpochEnd { epoch, end_offset: end_offset.min(log.readable_end(ReadLimit::Follower)) })
     }
 }
 
@@ -492,7 +498,7 @@ impl LocalReplica {
         fetch.position.last_fetched_epoch.is_none().then(|| self.input(|rules, now| rules.witness_start(now, fetch)))?
     }
 
-    /// Gives the partition to another in-sync replica, because the log has a hole.
+    /// Gives the partition to another in-sync replica, because the log has a corrupt range.
     pub(crate) fn hand_over(&self, successor: i32) {
         self.input(|rules, now| rules.hand_over(now, successor));
     }

@@ -92,7 +92,7 @@ struct Shared {
     new_fetchers: Inbox<FetcherId, Arc<FetcherInbox>>,
     proposals: Inbox<PartitionId, Proposal>,
     withdrawals: Inbox<PartitionId, ()>,
-    spent_epochs: Inbox<PartitionId, i32>,
+    fenced_epochs: Inbox<PartitionId, i32>,
     leader_moves: Inbox<PartitionId, LeaderMove>,
     below_tier: Inbox<PartitionId, ()>,
 }
@@ -121,7 +121,7 @@ impl Replicas {
             new_fetchers,
             proposals,
             withdrawals,
-            spent_epochs: Inbox::default(),
+            fenced_epochs: Inbox::default(),
             leader_moves,
             below_tier,
         });
@@ -254,9 +254,9 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
         let write_ms: BTreeMap<Uuid, i64> = directories.online().filter_map(mean_write_ms).collect();
         let all = replicas.all();
         replicas.shared.witness.iter().for_each(|witness| witness.note_partitions(all.len()));
-        // Each log has its own flag, because the metadata log in the same directory must never share.
+        // Each log has its own flag, because followers of the metadata log in the same directory must wait for the flush.
         let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
-        all.iter().for_each(|replica| replica.log().share_unflushed(can_renew_epochs));
+        all.iter().for_each(|replica| replica.log().set_unflushed_fetchable(can_renew_epochs));
         all.iter().for_each(|replica| replica.tick(&write_ms));
         if std::mem::replace(&mut outage, witness::outage(node, &all)) != outage {
             outage.iter().for_each(|outage| tracing::warn!("{outage}"));

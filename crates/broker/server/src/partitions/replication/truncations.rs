@@ -22,17 +22,17 @@ pub(super) struct Truncation {
     /// The new log end offset.
     pub(super) offset: i64,
     pub(super) leader_epoch: i32,
-    pub(super) cut: Cut,
+    pub(super) kind: TruncationKind,
 }
 
 /// The records that a truncation removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cut {
+pub(super) enum TruncationKind {
     /// Those from the offset on.
-    End,
+    Suffix,
     /// All of them. The log then starts at the offset.
-    All,
-    /// Like `All`, but the follower copies them again, so that none is lost.
+    Full,
+    /// Like `Full`, but the follower copies them again, so that none is lost.
     NewCopy,
 }
 
@@ -41,7 +41,8 @@ pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 
 /// Truncates followers of broker `leader`, in the background.
 pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
-    let (copies, others): (Truncations, _) = truncations.into_iter().partition(|(_, it)| it.cut == Cut::NewCopy);
+    let (copies, others): (Truncations, _) =
+        truncations.into_iter().partition(|(_, it)| it.kind == TruncationKind::NewCopy);
     tokio::spawn(run(Arc::clone(node), leader, others));
     for (replica, truncation) in copies {
         tokio::spawn(start_new_copy(Arc::clone(node), leader, replica, truncation));
@@ -51,7 +52,7 @@ pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
 /// Checks that the leader is whole, because the follower can have the last copy of a damaged record. Apache Kafka cannot tell.
 async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Result<(), ErrorCode> {
     let log = replica.log();
-    match peer_reads::verify(node, leader, replica.id, log.log_start_offset()..log.acknowledged_end()).await {
+    match peer_reads::verify(node, leader, replica.id, log.local_log_start_offset()..log.acknowledged_end()).await {
         Err(ErrorCode::UnsupportedVersion) => Ok(()),
         verified => verified,
     }
@@ -81,23 +82,25 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
     }
     let mut has_warned = false;
     while !truncations.is_empty() {
-        let unseeded = take_unseeded(&node, leader, &mut truncations).await;
+        let without_snapshot = take_without_base_snapshot(&node, leader, &mut truncations).await;
         let is_saved =
             move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, has_warned);
         let Ok((saved, unsaved)) = quorum::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
         else {
             return;
         };
-        (truncations, has_warned) = ([unsaved, unseeded].concat(), true);
+        (truncations, has_warned) = ([unsaved, without_snapshot].concat(), true);
         truncate(&node, leader, saved).await;
         tokio::time::sleep(RETRY * u32::from(!truncations.is_empty())).await;
     }
 }
 
-/// Copies the seeds of the logs that start again. Removes the truncations that must wait for theirs, and returns them.
-async fn take_unseeded(node: &Node, leader: i32, truncations: &mut Truncations) -> Truncations {
-    let copies = truncations.iter().map(|(replica, Truncation { offset, leader_epoch, cut })| async move {
-        *cut == Cut::End || *offset <= 0 || copy_seed(node, leader, replica, *leader_epoch, *offset).await.is_ok()
+/// Copies the base producer snapshots of the logs that start again. Removes the truncations that must wait for theirs, and returns them.
+async fn take_without_base_snapshot(node: &Node, leader: i32, truncations: &mut Truncations) -> Truncations {
+    let copies = truncations.iter().map(|(replica, Truncation { offset, leader_epoch, kind })| async move {
+        *kind == TruncationKind::Suffix
+            || *offset <= 0
+            || copy_base_snapshot(node, leader, replica, *leader_epoch, *offset).await.is_ok()
     });
     let mut are_ready = join_all(copies).await.into_iter();
     truncations.extract_if(.., |_| are_ready.next() == Some(false)).collect()
@@ -105,20 +108,21 @@ async fn take_unseeded(node: &Node, leader: i32, truncations: &mut Truncations) 
 
 /// Stores the producers of the records below `offset`, which a replica is about to skip. As a leader, it would otherwise append their
 /// retries. Does nothing after the leader epoch.
-pub(super) async fn copy_seed(
+pub(super) async fn copy_base_snapshot(
     node: &Node,
     leader: i32,
     replica: &LocalReplica,
     leader_epoch: i32,
     offset: i64,
 ) -> Result<(), ErrorCode> {
-    let seed = match peer_reads::seed(node, leader, replica.id, offset).await {
+    let snapshot = match peer_reads::base_snapshot(node, leader, replica.id, offset).await {
         _ if !replica.is_in_epoch(leader_epoch) => return Ok(()),
-        Ok(seed) if seed.is_empty() => return Ok(()),
-        seed => seed?,
+        Ok(snapshot) if snapshot.is_empty() => return Ok(()),
+        snapshot => snapshot?,
     };
     let (log, is_witness) = (replica.log(), node.is_witness());
-    let store = move || if is_witness { log.store_history(seed) } else { log.prepare_restart(offset, seed) };
+    let store =
+        move || if is_witness { log.store_history(snapshot) } else { log.prepare_full_truncation(offset, snapshot) };
     let stored = quorum::spawn_blocking(store).await.unwrap_or(Err(StorageError::Closed));
     if let Some(error) = stored.as_ref().err().filter(|error| !matches!(error, StorageError::Closed)) {
         tracing::warn!(%error, "the follower stays out of sync until it can store the producers of the records that it skips");
@@ -128,8 +132,8 @@ pub(super) async fn copy_seed(
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.
 fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bool {
-    let Truncation { offset, leader_epoch, cut } = *truncation;
-    let (log, starts_anew) = (replica.log(), cut == Cut::NewCopy);
+    let Truncation { offset, leader_epoch, kind } = *truncation;
+    let (log, starts_anew) = (replica.log(), kind == TruncationKind::NewCopy);
     if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
         return true;
     }
@@ -186,12 +190,12 @@ async fn truncate(node: &Node, leader: i32, mut truncations: Truncations) {
     }
 }
 
-/// Runs `cut` on a thread that can block. If it succeeds, the followers fetch again.
+/// Runs `truncate` on a thread that can block. If it succeeds, the followers fetch again.
 async fn attempt(
     truncations: Truncations,
-    cut: impl FnOnce(&Truncations) -> Result<(), AppendError> + Send + 'static,
+    truncate: impl FnOnce(&Truncations) -> Result<(), AppendError> + Send + 'static,
 ) -> Result<(), AppendError> {
-    let done = quorum::spawn_blocking(move || cut(&truncations).map(|()| truncations)).await;
+    let done = quorum::spawn_blocking(move || truncate(&truncations).map(|()| truncations)).await;
     for (replica, truncation) in done.map_err(|_| StorageError::Closed)?? {
         replica.truncated(truncation.leader_epoch);
     }
@@ -213,19 +217,19 @@ fn discard(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Resu
         partition = %log.id(), dir = %saved.unwrap_or_default().display(),
         "the follower copies its whole log again, because a damaged batch prevents a truncation. The old log stays for 7 days"
     );
-    log.restart_at(0, leader_epoch)
+    log.truncate_fully_and_start_at(0, leader_epoch)
 }
 
 fn report(log: &Log, truncation: &Truncation) {
     let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
-    if truncation.cut == Cut::NewCopy {
+    if truncation.kind == TruncationKind::NewCopy {
         tracing::warn!(
             %partition,
             "the follower copies its whole log again, because the log is damaged or may lack tombstones after a long absence. No record is lost"
         );
     } else if to < from {
         tracing::info!(%partition, from, to, "the follower truncates records that the leader does not have");
-    } else if truncation.cut == Cut::All {
+    } else if truncation.kind == TruncationKind::Full {
         tracing::info!(%partition, from, to, "the follower continues at the leader's log start offset");
     }
 }
@@ -236,9 +240,9 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
     let _truncating = directory.truncating.lock();
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
-    for (replica, Truncation { offset, leader_epoch, cut }) in current {
-        let start = if *cut == Cut::End { start_of_new_copy(replica, *offset)? } else { Some(*offset) };
-        match start.map(|start| replica.log().restart_at(start, *leader_epoch)) {
+    for (replica, Truncation { offset, leader_epoch, kind }) in current {
+        let start = if *kind == TruncationKind::Suffix { start_of_new_copy(replica, *offset)? } else { Some(*offset) };
+        match start.map(|start| replica.log().truncate_fully_and_start_at(start, *leader_epoch)) {
             None => shortened.push((replica.log(), *offset, *leader_epoch)),
             Some(Ok(()) | Err(AppendError::Leadership(_))) => {}
             Some(error) => return error,
@@ -263,7 +267,7 @@ fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Result<Option<i64>,
         return Ok(None);
     }
     tracing::warn!(partition = %log.id(), offset, "the follower copies its log again, because compaction may have replaced older values with the truncated records");
-    Ok(Some(log.log_start_offset()))
+    Ok(Some(log.local_log_start_offset()))
 }
 
 /// Prevents further truncations of earlier leader epochs, and completes a truncation that has begun. Otherwise a follower could report

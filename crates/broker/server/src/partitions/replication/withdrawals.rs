@@ -3,7 +3,7 @@
 //! A full disk does not stop a broker. Without this, its partitions would keep a leader that rejects all records, or wait for a follower
 //! until `replica.lag.time.max.ms` ends.
 //!
-//! A leader that stays after a full disk may have [spent](storage::Log::spent_epoch) its epoch. It then asks for the next one.
+//! A leader that stays after a full disk may have [fenced](storage::Log::fenced_epoch) its epoch. It then asks for the next one.
 
 use protocol::Uuid;
 use protocol::messages::AlterPartitionRequest;
@@ -15,17 +15,17 @@ use crate::node::Node;
 
 /// The replicas repeat their wish every second, so a lost or rejected request needs no handling.
 pub(super) async fn run(node: &Node, replicas: &Replicas) {
-    let Shared { withdrawals, spent_epochs, .. } = &*replicas.shared;
+    let Shared { withdrawals, fenced_epochs, .. } = &*replicas.shared;
     loop {
         tokio::select! {
             biased;
             () = withdrawals.filled() => {}
-            () = spent_epochs.filled() => {}
+            () = fenced_epochs.filled() => {}
         }
         let committed = node.quorum.image();
         let known = |(topic_id, number): PartitionId| committed.image.topics.by_id(topic_id)?.partition(number);
-        let renewals = Vec::from_iter(spent_epochs.take().into_iter().filter_map(|(id, spent)| {
-            Some((id.0, controller::epoch_renewal(id.1, known(id).filter(|known| known.leader_epoch == spent)?)))
+        let renewals = Vec::from_iter(fenced_epochs.take().into_iter().filter_map(|(id, fenced)| {
+            Some((id.0, controller::epoch_renewal(id.1, known(id).filter(|known| known.leader_epoch == fenced)?)))
         }));
         let withdrawal = |id: PartitionId| Some((id.0, controller::withdrawal(node.id, id.1, known(id)?)?));
         // A withdrawal ends the epoch too, and would be outdated after a renewal.

@@ -3,7 +3,7 @@
 //! | module | task |
 //! |---|---|
 //! | `scans` | checks segments: once a month, after a sign of damage, and for `yeoul scrub` |
-//! | `repairs` | fills the holes that the checks have found |
+//! | `repairs` | fills the corrupt ranges that the checks have found |
 //! | `peer_reads` | the request with which a replica reads another replica |
 
 pub(crate) mod peer_reads;
@@ -43,7 +43,7 @@ pub(crate) struct Scrub {
 struct Finding {
     report: DamagedReplica,
     accepted: AcceptedLoss,
-    /// Whether the repair waits for a new copy, although other batches than the original ones could fill a hole.
+    /// Whether the repair waits for a new copy, although other batches than the original ones could fill a corrupt range.
     can_mix: bool,
     /// The uptime of the next attempt, or of the end of the report after a repair.
     due_ms: i64,
@@ -81,7 +81,7 @@ impl Scrub {
                 found.retry();
             } else if action == ScrubAction::AcceptLoss && found.can_mix && partition.is_some() {
                 // Nobody accepts this by accident, together with the loss in another partition.
-                found.accepted.mixed_holes.extend(found.report.holes.iter().map(|hole| hole.start));
+                found.accepted.mixed_ranges.extend(found.report.corrupt_ranges.iter().map(|range| range.start));
                 found.retry();
             }
             found.report.clone()
@@ -98,19 +98,20 @@ impl Scrub {
         self.findings.lock().values().map(fault).collect()
     }
 
-    /// Notes the holes of a log after a check.
-    fn found(&self, broker: i32, log: &Log, holes: Vec<Range<i64>>) {
+    /// Notes the corrupt ranges of a log after a check.
+    fn found(&self, broker: i32, log: &Log, corrupt_ranges: Vec<Range<i64>>) {
         let mut findings = self.findings.lock();
         if let Some(known) = findings.get_mut(&id_of(log)).filter(|known| !known.report.state.is_whole()) {
-            known.due_ms = if known.report.holes == holes { known.due_ms } else { 0 };
-        } else if !holes.is_empty() && log.id().topic_id != Uuid::METADATA_TOPIC_ID {
+            known.due_ms = if known.report.corrupt_ranges == corrupt_ranges { known.due_ms } else { 0 };
+        } else if !corrupt_ranges.is_empty() && log.id().topic_id != Uuid::METADATA_TOPIC_ID {
             tracing::error!(
-                partition = %log.id(), offsets = %offset_list(&holes), dir = %log.dir().display(),
+                partition = %log.id(), offsets = %offset_list(&corrupt_ranges), dir = %log.dir().display(),
                 "found damaged records. Reads of these offsets fail until the broker has copied them from another replica. Check the \
                  disk. `yeoul scrub --status` shows the repair"
             );
             let (topic, partition, state) = (log.id().topic.to_string(), log.id().partition, RepairState::Repairing);
-            let report = DamagedReplica { broker, topic, partition, holes, lost: Vec::new(), state, obstacle: None };
+            let report =
+                DamagedReplica { broker, topic, partition, corrupt_ranges, lost: Vec::new(), state, obstacle: None };
             findings
                 .insert(id_of(log), Finding { report, accepted: AcceptedLoss::default(), can_mix: false, due_ms: 0 });
         }

@@ -1,7 +1,7 @@
-//! Reads another replica for a repair, with Inspect. Unlike Fetch, this also reads a replica outside the ISR, and says where its hole ends.
+//! Reads another replica for a repair, with Inspect. Unlike Fetch, this also reads a replica outside the ISR, and says where its corrupt range ends.
 //!
-//! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the [`Offer`] (u8), and then its
-//! batches or its offset (i64). A negative offset in the request stands for [`Wanted::FirstHole`].
+//! The request has a topic id, a partition (i32) and an offset (i64). The response has the kind of the [`RepairResponse`] (u8), and then its
+//! batches or its offset (i64). A negative offset in the request stands for [`Wanted::FirstCorruptRange`].
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 use protocol::records::Batches;
 use protocol::{DecodeError, ErrorCode, Reader};
 use storage::files::producer_snapshot;
-use storage::{Offer, ProducerEntry};
+use storage::{ProducerEntry, RepairResponse};
 
 use crate::node::inspect::Kind;
 use crate::node::{Node, long_work};
@@ -19,7 +19,7 @@ use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, ServedPartitions};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The answer to a request for a seed from a replica that has lost producers.
+/// The answer to a request for a base snapshot from a replica that has lost producers.
 pub(crate) const LACKS_HISTORY: ErrorCode = ErrorCode::UnknownProducerId;
 const BATCHES: u8 = 0;
 const LACKS: u8 = 1;
@@ -30,8 +30,8 @@ const DAMAGED: u8 = 2;
 pub(crate) enum Wanted {
     /// The batches from this offset on.
     Offset(i64),
-    /// The start of the first known hole, as [`Offer::DamagedBelow`]. Each other answer means that the replica knows no hole.
-    FirstHole,
+    /// The start of the first known corrupt range, as [`RepairResponse::DamagedBelow`]. Each other answer means that the replica knows none.
+    FirstCorruptRange,
 }
 
 fn request((topic_id, partition): PartitionId, offset: i64) -> Bytes {
@@ -45,63 +45,75 @@ fn requested(served: &ServedPartitions, request: Bytes) -> Result<(Arc<Partition
     Ok((served.in_any_role(topic_id, number).ok_or(ErrorCode::NotLeaderOrFollower)?, offset))
 }
 
-/// Returns [`storage::Log::seed_at`] of another replica. Apache Kafka has none.
-pub(crate) async fn seed(node: &Node, broker: i32, id: PartitionId, at: i64) -> Result<Vec<ProducerEntry>, ErrorCode> {
-    match node.inspect(broker, Kind::Seed, request(id, at), TIMEOUT).await {
+/// Returns [`storage::Log::base_snapshot_at`] of another replica. Apache Kafka has none.
+pub(crate) async fn base_snapshot(
+    node: &Node,
+    broker: i32,
+    id: PartitionId,
+    at: i64,
+) -> Result<Vec<ProducerEntry>, ErrorCode> {
+    match node.inspect(broker, Kind::BaseSnapshot, request(id, at), TIMEOUT).await {
         Err(ErrorCode::UnsupportedVersion) => Ok(Vec::new()),
         response => producer_snapshot::decode(&response?).or(Err(ErrorCode::CorruptMessage)),
     }
 }
 
-pub(crate) fn answer_seed(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
+pub(crate) fn answer_base_snapshot(served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
-    let encode = || partition.log.seed_at(offset).map(|seed| producer_snapshot::encode(seed, None).into());
+    let encode =
+        || partition.log.base_snapshot_at(offset).map(|snapshot| producer_snapshot::encode(snapshot, None).into());
     let lacked_history = partition.log.lacks_history();
-    let seed = long_work::run_blocking(encode).map_err(|error| {
+    let snapshot = long_work::run_blocking(encode).map_err(|error| {
         tracing::warn!(%error, "a follower waits for producers that this node cannot read. Start all brokers, and run `yeoul scrub`");
         error.code()
     });
-    if lacked_history || partition.log.lacks_history() { Err(LACKS_HISTORY) } else { seed }
+    if lacked_history || partition.log.lacks_history() { Err(LACKS_HISTORY) } else { snapshot }
 }
 
 /// Fails if the broker does not answer, is Apache Kafka, or cannot read its replica now.
-pub(crate) async fn ask(node: &Node, broker: i32, id: PartitionId, wanted: Wanted) -> Result<Offer, ErrorCode> {
+pub(crate) async fn ask(
+    node: &Node,
+    broker: i32,
+    id: PartitionId,
+    wanted: Wanted,
+) -> Result<RepairResponse, ErrorCode> {
     let offset = match wanted {
         Wanted::Offset(offset) => offset,
-        Wanted::FirstHole => -1,
+        Wanted::FirstCorruptRange => -1,
     };
-    let mut response = node.inspect(broker, Kind::Offer, request(id, offset), TIMEOUT).await?;
-    let offer = match response.try_get_u8() {
-        Ok(BATCHES) => Some(Offer::Batches(response)),
-        Ok(LACKS) => response.try_get_i64().ok().map(Offer::LacksBelow),
-        Ok(DAMAGED) => response.try_get_i64().ok().map(Offer::DamagedBelow),
+    let mut response = node.inspect(broker, Kind::Repair, request(id, offset), TIMEOUT).await?;
+    let decoded = match response.try_get_u8() {
+        Ok(BATCHES) => Some(RepairResponse::Batches(response)),
+        Ok(LACKS) => response.try_get_i64().ok().map(RepairResponse::LacksBelow),
+        Ok(DAMAGED) => response.try_get_i64().ok().map(RepairResponse::DamagedBelow),
         _ => None,
     };
-    offer.ok_or(ErrorCode::CorruptMessage)
+    decoded.ok_or(ErrorCode::CorruptMessage)
 }
 
 /// Checks that another broker can read all its records with these offsets. Damage gives `KAFKA_STORAGE_ERROR`.
 pub(crate) async fn verify(node: &Node, broker: i32, id: PartitionId, offsets: Range<i64>) -> Result<(), ErrorCode> {
     let Range { start: mut offset, end } = offsets;
     // Callers repeat a failed check, which must not read the whole log again.
-    if matches!(ask(node, broker, id, Wanted::FirstHole).await?, Offer::DamagedBelow(start) if start < end) {
+    if matches!(ask(node, broker, id, Wanted::FirstCorruptRange).await?, RepairResponse::DamagedBelow(start) if start < end)
+    {
         return Err(ErrorCode::KafkaStorageError);
     }
     while offset < end {
         let next = match ask(node, broker, id, Wanted::Offset(offset)).await? {
-            Offer::Batches(batches) => {
+            RepairResponse::Batches(batches) => {
                 Batches::new(&batches).map_while(Result::ok).last().map(|(last, _)| last.next_offset())
             }
-            Offer::DamagedBelow(_) => return Err(ErrorCode::KafkaStorageError),
+            RepairResponse::DamagedBelow(_) => return Err(ErrorCode::KafkaStorageError),
             // The rules of the replica compare the ends of the logs.
-            Offer::LacksBelow(offset) => Some(offset),
+            RepairResponse::LacksBelow(offset) => Some(offset),
         };
         offset = next.filter(|next| *next > offset).ok_or(ErrorCode::CorruptMessage)?;
     }
     Ok(())
 }
 
-/// Answers the request of another broker. A witness refuses [`Wanted::FirstHole`], so that it never passes for a whole log.
+/// Answers the request of another broker. A witness refuses [`Wanted::FirstCorruptRange`], so that it never passes for a whole log.
 pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Bytes) -> Result<Bytes, ErrorCode> {
     let (partition, offset) = requested(served, request)?;
     let response = |kind: u8, rest: &[u8]| Ok([&[kind], rest].concat().into());
@@ -115,14 +127,14 @@ pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Byte
             return response(LACKS, &first_offset.to_be_bytes());
         }
     }
-    let offer = move || match (offset < 0).then(|| partition.log.holes().first().cloned()).flatten() {
-        Some(hole) => Ok(Offer::DamagedBelow(hole.start)),
-        None => partition.log.offer(offset),
+    let read = move || match (offset < 0).then(|| partition.log.corrupt_ranges().first().cloned()).flatten() {
+        Some(range) => Ok(RepairResponse::DamagedBelow(range.start)),
+        None => partition.log.read_for_repair(offset),
     };
-    match quorum::spawn_blocking(offer).await {
-        Ok(Ok(Offer::Batches(batches))) => response(BATCHES, &batches),
-        Ok(Ok(Offer::LacksBelow(offset))) => response(LACKS, &offset.to_be_bytes()),
-        Ok(Ok(Offer::DamagedBelow(offset))) => response(DAMAGED, &offset.to_be_bytes()),
+    match quorum::spawn_blocking(read).await {
+        Ok(Ok(RepairResponse::Batches(batches))) => response(BATCHES, &batches),
+        Ok(Ok(RepairResponse::LacksBelow(offset))) => response(LACKS, &offset.to_be_bytes()),
+        Ok(Ok(RepairResponse::DamagedBelow(offset))) => response(DAMAGED, &offset.to_be_bytes()),
         _ => Err(ErrorCode::KafkaStorageError),
     }
 }

@@ -1,4 +1,4 @@
-//! Fills the holes of this broker's replicas, one segment at a time.
+//! Fills the corrupt ranges of this broker's replicas, one segment at a time.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ struct Attempt<'a> {
     known: &'a metadata::Partition,
     finding: &'a mut Finding,
     has_changed_log: bool,
-    /// If a hole needs a new copy of the log: the broker that has a whole one.
+    /// If a corrupt range needs a new copy of the log: the broker that has a whole one.
     copy: Option<Result<i32, Obstacle>>,
 }
 
@@ -80,10 +80,10 @@ impl Scrubber {
         if let Some(current) = self.scrub.findings.lock().get_mut(&id).filter(|it| it.accepted == finding.accepted) {
             *current = finding;
         }
-        // A check can have found another hole during the attempt.
+        // A check can have found another corrupt range during the attempt.
         if is_whole {
             let this = self.clone();
-            let _ = spawn_blocking(move || this.scrub.found(this.node.id, &log, log.holes())).await;
+            let _ = spawn_blocking(move || this.scrub.found(this.node.id, &log, log.corrupt_ranges())).await;
         }
     }
 }
@@ -92,19 +92,19 @@ impl Attempt<'_> {
     async fn run(&mut self) {
         let log = Arc::clone(&self.partition.log);
         let find = move || {
-            // After a failure, the other replicas fill these holes too.
-            let _ = log.skip_tiered_holes();
-            (log.holes(), log.repairs())
+            // After a failure, the other replicas fill these corrupt ranges too.
+            let _ = log.skip_tiered_corrupt_ranges();
+            (log.corrupt_ranges(), log.repairs())
         };
-        let Ok((holes, repairs)) = spawn_blocking(find).await else { return };
+        let Ok((corrupt_ranges, repairs)) = spawn_blocking(find).await else { return };
         let Finding { report, accepted, can_mix, .. } = &mut *self.finding;
         (report.obstacle, *can_mix) = (None, false);
-        if holes.is_empty() {
+        if corrupt_ranges.is_empty() {
             report.lost.clone_from(&accepted.offsets);
             report.state = if report.lost.is_empty() { RepairState::Repaired } else { RepairState::Accepted };
             return;
         }
-        (report.holes, report.lost, report.state) = (holes, Vec::new(), RepairState::Repairing);
+        (report.corrupt_ranges, report.lost, report.state) = (corrupt_ranges, Vec::new(), RepairState::Repairing);
         for repair in repairs {
             let outcome = self.repair(repair).await;
             let report = &mut self.finding.report;
@@ -155,8 +155,9 @@ impl Attempt<'_> {
         others.sort_by_key(|id| !isr.contains(id));
         let (mut lost_below, mut silent) = (i64::MAX, None);
         for broker in others {
-            let offer = peer_reads::ask(node, broker, self.id, Wanted::Offset(offset)).await.ok();
-            let lacks_below = offer.map(|offer| repair.offer(&offer, isr.contains(&broker) && isr.contains(&node.id)));
+            let response = peer_reads::ask(node, broker, self.id, Wanted::Offset(offset)).await.ok();
+            let lacks_below = response
+                .map(|response| repair.add_response(&response, isr.contains(&broker) && isr.contains(&node.id)));
             match lacks_below.filter(|below| *below > offset) {
                 _ if repair.wanted() != Some(offset) => return Ok(()),
                 Some(below) => lost_below = lost_below.min(below),
@@ -199,9 +200,14 @@ impl Attempt<'_> {
         }
         let log = &self.partition.log;
         for source in sources {
-            if peer_reads::verify(&self.scrubber.node, source, self.id, log.log_start_offset()..log.high_watermark())
-                .await
-                .is_ok()
+            if peer_reads::verify(
+                &self.scrubber.node,
+                source,
+                self.id,
+                log.local_log_start_offset()..log.high_watermark(),
+            )
+            .await
+            .is_ok()
             {
                 self.partition.replica.iter().for_each(|replica| replica.hand_over(source));
                 return Ok(source);
@@ -216,7 +222,7 @@ fn announce(Finding { report, .. }: &Finding) {
     let partition = format_args!("{topic}-{number}");
     match report.state {
         RepairState::Repaired => {
-            tracing::warn!(partition, offsets = %offset_list(&report.holes), "repaired damaged records")
+            tracing::warn!(partition, offsets = %offset_list(&report.corrupt_ranges), "repaired damaged records")
         }
         RepairState::Accepted => {
             tracing::warn!(partition, offsets = %offset_list(&report.lost), "gave up damaged records at the request of an operator");

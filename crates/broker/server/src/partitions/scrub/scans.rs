@@ -73,7 +73,7 @@ impl Scrubber {
             let step = spawn_blocking(move || {
                 let step = scan.step();
                 if matches!(step, Ok(0)) {
-                    this.scrub.found(this.node.id, scan.log(), scan.log().holes());
+                    this.scrub.found(this.node.id, scan.log(), scan.log().corrupt_ranges());
                 }
                 (scan, step)
             });

@@ -225,7 +225,7 @@ pub(super) async fn on_disk<T: Send + 'static>(
 impl From<ExportError> for TierError {
     fn from(error: ExportError) -> TierError {
         match error {
-            ExportError::Changed | ExportError::Unproven => TierError::Busy(error.to_string()),
+            ExportError::Changed | ExportError::Unverified => TierError::Busy(error.to_string()),
             ExportError::Storage(_) => TierError::LocalLog(error.to_string()),
         }
     }

@@ -8,7 +8,7 @@ use ::tier::reading::{TimeSearch, aborted_in, end_of_epoch, spans};
 use protocol::ErrorCode;
 use protocol::messages::TierPointer;
 use protocol::records::{BatchError, Batches, records};
-use storage::{INFLATED_BYTES_MAX, Log, NextMessage, OffsetSpec, ReadError, SliceData, TimestampOffset};
+use storage::{DECOMPRESSED_BYTES_MAX, Log, NextMessage, OffsetSpec, ReadError, SliceData, TimestampOffset};
 
 use super::downloads::{Chunk, ChunkSource};
 use super::{TierError, TierReader, TierUse};
@@ -33,7 +33,7 @@ impl Partition {
         let (start, end) = (tier.pointer.start, tier.pointer.end);
         let offset = match spec {
             OffsetSpec::Earliest => start,
-            OffsetSpec::EarliestLocal => start.max(self.log.log_start_offset()),
+            OffsetSpec::EarliestLocal => start.max(self.log.local_log_start_offset()),
             OffsetSpec::LatestTiered if start < end => end - 1,
             OffsetSpec::EarliestPendingUpload => end,
             _ => return Ok(local),
@@ -103,7 +103,7 @@ impl TierReader<'_> {
             (Some(tier), OffsetSpec::MaxTimestamp) => (tier, None),
             _ => return Ok(local),
         };
-        let offsets = tier.pointer.start..partition.log.log_start_offset();
+        let offsets = tier.pointer.start..partition.log.local_log_start_offset();
         // Another replica can have the records between the tier and this log.
         if partition.tier().is_some_and(|newest| newest.pointer.end < offsets.end) {
             return Err(ErrorCode::OffsetNotAvailable);
@@ -166,7 +166,7 @@ impl TierReader<'_> {
         mut offset: i64,
         downloads: &mut usize,
     ) -> Option<NextMessage> {
-        while offset < partition.log.log_start_offset() {
+        while offset < partition.log.local_log_start_offset() {
             let tier = partition.tier().filter(|tier| offset >= tier.pointer.start)?;
             let Some(chunk) = self.tier.downloads.cached(&tier.folder, offset) else {
                 *downloads = downloads.checked_sub(1)?;
@@ -189,7 +189,7 @@ fn search_batches(log: &Log, chunk: &Chunk, mut search: TimeSearch) -> Result<Ti
         if search.wants(header.max_timestamp, start..header.next_offset()) {
             let damaged = |error: BatchError| FormatError::Batch(header.base_offset, error);
             let visible = log.without_erased(chunk.batches.slice_ref(batch)).map_err(damaged)?;
-            for record in records(&visible, *INFLATED_BYTES_MAX).map_err(damaged)? {
+            for record in records(&visible, *DECOMPRESSED_BYTES_MAX).map_err(damaged)? {
                 let record = record.map_err(damaged)?;
                 search.offer(record.timestamp, record.offset, header.partition_leader_epoch);
             }

@@ -108,7 +108,7 @@ impl PieceWriter<'_> {
     }
 
     fn next_offset(&self, log: &Log) -> i64 {
-        self.end.unwrap_or(0).max(self.tier_end()).max(log.log_start_offset())
+        self.end.unwrap_or(0).max(self.tier_end()).max(log.local_log_start_offset())
     }
 
     /// Continues the pieces of former leaders.
@@ -131,7 +131,7 @@ impl PieceWriter<'_> {
     async fn store(&self, log: &Arc<Log>, offsets: Range<i64>) -> Result<i64, TierError> {
         let Leader { node, folder, term, .. } = self.leader;
         let (store, _write) = (node.tier_store()?, self.leader.begin_write());
-        let log_start_offset = self.leader.pointer().map_or(log.log_start_offset(), |pointer| pointer.start);
+        let log_start_offset = self.leader.pointer().map_or(log.local_log_start_offset(), |pointer| pointer.start);
         let piece = TierPiece { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
         let (log, leader_epoch) = (Arc::clone(log), term.leader_epoch);
         let (name, sealed) = on_disk(move || fill(piece, &log, offsets, leader_epoch)).await?;

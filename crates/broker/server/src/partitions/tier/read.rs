@@ -98,7 +98,7 @@ impl TierReader<'_> {
             local.iter_mut().for_each(|read| read.slice.log_start_offset = tier.pointer.start);
             let (offset, log) = (request.offset, &partition.log);
             match local {
-                local if request.up_to == ReadLimit::Shared => return local,
+                local if request.up_to == ReadLimit::Follower => return local,
                 Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) | Ok(_)
                     if offset < tier.pointer.start =>
                 {
@@ -106,7 +106,7 @@ impl TierReader<'_> {
                 }
                 Err(ErrorCode::OffsetOutOfRange | ErrorCode::KafkaStorageError) if offset < tier.pointer.end => {}
                 // Another replica has the records between the tier and this log.
-                Err(ErrorCode::OffsetOutOfRange) if offset < log.log_start_offset() => {
+                Err(ErrorCode::OffsetOutOfRange) if offset < log.local_log_start_offset() => {
                     return Err(ErrorCode::KafkaStorageError);
                 }
                 local => return local,
@@ -211,7 +211,7 @@ impl TierReader<'_> {
     /// Loads chunks if the cache has room. The reader that needs them reports a failure.
     pub(super) fn prefetch(self, partition: &Arc<Partition>, offset: i64, count: usize) {
         let permit = Arc::clone(&self.tier.prefetches.0).try_acquire_owned();
-        let Some(permit) = permit.ok().filter(|_| offset < partition.log.log_start_offset()) else { return };
+        let Some(permit) = permit.ok().filter(|_| offset < partition.log.local_log_start_offset()) else { return };
         let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
         self.node.spawn_until_stop(async move {
             let sources = TierReader { node: &node, tier: &tier }.locate(&partition, offset, count).await;
@@ -225,7 +225,7 @@ impl TierReader<'_> {
         let Some(tier) = partition.tier() else { return Ok(Vec::new()) };
         let (folder, mut sources) = (&tier.folder, Vec::new());
         let manifest = self.tier.manifest(self.node, folder, &tier.pointer.manifest).await?;
-        let local_start = partition.log.log_start_offset().max(offset + 1);
+        let local_start = partition.log.local_log_start_offset().max(offset + 1);
         let mut objects = objects_from(&manifest, offset);
         objects = &objects[..objects.partition_point(|object| object.base_offset < local_start)];
         if objects.first().is_some_and(|first| first.base_offset > offset) {

@@ -23,7 +23,7 @@ pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64
         return Ok(());
     }
     // The first pointer starts with the log. Read the log first, because any pointer lets local retention move it.
-    let local_start = partition.log.log_start_offset();
+    let local_start = partition.log.local_log_start_offset();
     let committed = node.quorum.image().image.tiers.pointer(id.0, id.1).map(|pointer| pointer.start);
     let pointer = starting_at(offset.max(committed.unwrap_or(local_start)));
     let term = Term { id, generation, leader_epoch: partition.leader_epoch };
@@ -54,7 +54,7 @@ impl Leader {
 
     async fn examine(&self, oldest: &mut Option<Extent>) -> Result<(), TierError> {
         let Some(partition) = self.partition() else { return Ok(()) };
-        let local_start = partition.log.log_start_offset();
+        let local_start = partition.log.local_log_start_offset();
         if self.pointer().is_none() {
             self.raise_start(local_start).await?;
         }
@@ -111,7 +111,7 @@ fn untiered(log: &Log, end: i64) -> Result<Untiered, StorageError> {
         bytes,
         max_timestamp: largest_timestamp,
     };
-    let mut closed = Vec::from_iter(log.parts_from(end.max(log.log_start_offset()))?.into_iter().map(extent));
+    let mut closed = Vec::from_iter(log.parts_from(end.max(log.local_log_start_offset()))?.into_iter().map(extent));
     let active_bytes = closed.pop().map_or(0, |active| active.bytes);
     closed.retain(|segment| segment.bytes > 0);
     Ok(Untiered { closed, active_bytes, high_watermark: log.high_watermark() })

@@ -158,7 +158,7 @@ impl Leader {
 
     async fn filter(&self, key: &str, batches: Bytes, erased: &Arc<ErasedRecords>) -> Result<Option<Bytes>, TierError> {
         let erased = Arc::clone(erased);
-        on_disk(move || Ok(without(&erased, &batches, *storage::INFLATED_BYTES_MAX))).await?.map_err(damage_in(key))
+        on_disk(move || Ok(without(&erased, &batches, *storage::DECOMPRESSED_BYTES_MAX))).await?.map_err(damage_in(key))
     }
 
     /// A piece keeps its name, so a restore finds no hole at any time.

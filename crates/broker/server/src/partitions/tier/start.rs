@@ -2,7 +2,7 @@
 //!
 //! The publisher [checks](Starts::check) a log at each change of its role or its pointer. It never waits for the store: it leaves a
 //! request for [`start_loads`](super::start_loads), and repeats the check with the answer. The logs that must start again do so
-//! [together](Starts::restart_logs), before the publisher takes its next event.
+//! [together](Starts::truncate_logs_fully), before the publisher takes its next event.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use ::tier::Folder;
 use ::tier::start::{Standing, first_difference, first_replaced, needs_marker};
 use protocol::messages::{TierEpoch, TierPointer};
 use protocol::records::end_txn_marker;
-use storage::{AppendError, AppendInfo, Log, LogDir, Origin, ProducerEntry, Restart, StorageError};
+use storage::{AppendError, AppendInfo, FullTruncation, Log, LogDir, Origin, ProducerEntry, StorageError};
 
 use super::start_loads::{Answer, Loaded, TierEnd, Transaction, Wanted};
 use super::{Tier, tier_epochs};
@@ -28,7 +28,7 @@ pub(crate) struct Starts {
     /// The answers, while the publisher applies their partitions.
     pub(crate) answers: Vec<Answer>,
     /// These logs have no role.
-    restarts: RefCell<BTreeMap<PartitionId, (OpenDirectory, Restart)>>,
+    truncations: RefCell<BTreeMap<PartitionId, (OpenDirectory, FullTruncation)>>,
 }
 
 /// A replica of a partition with a pointer.
@@ -43,7 +43,7 @@ pub(crate) struct TieredLog<'a> {
 
 impl Starts {
     pub(crate) fn new(tier: &Arc<Tier>) -> Starts {
-        Starts { tier: Arc::clone(tier), seen: BTreeMap::new(), answers: Vec::new(), restarts: RefCell::default() }
+        Starts { tier: Arc::clone(tier), seen: BTreeMap::new(), answers: Vec::new(), truncations: RefCell::default() }
     }
 
     /// Takes the answers of the store, and returns their partitions.
@@ -55,20 +55,23 @@ impl Starts {
         self.answers.iter().map(|answer| answer.id).collect()
     }
 
-    pub(crate) fn will_restart(&self, id: PartitionId) -> bool {
-        self.restarts.borrow().contains_key(&id)
+    pub(crate) fn will_truncate_fully(&self, id: PartitionId) -> bool {
+        self.truncations.borrow().contains_key(&id)
     }
 
-    /// Restarts the waiting logs of one log directory, if there are any. They then need another check. Blocks on disk I/O.
-    pub(crate) fn restart_logs(&mut self) -> Option<Vec<(PartitionId, Result<(), AppendError>)>> {
-        let waiting = self.restarts.get_mut();
+    /// Fully truncates the waiting logs of one log directory, if there are any. They then need another check. Blocks on disk I/O.
+    pub(crate) fn truncate_logs_fully(&mut self) -> Option<Vec<(PartitionId, Result<(), AppendError>)>> {
+        let waiting = self.truncations.get_mut();
         let directory = waiting.values().next()?.0.clone();
         let (inside, others) = std::mem::take(waiting).into_iter().partition(|(_, (it, _))| it.id == directory.id);
         *waiting = others;
-        let (ids, restarts): (Vec<_>, Vec<_>) = inside.into_iter().map(|(id, (_, restart))| (id, restart)).unzip();
+        let (ids, truncations): (Vec<_>, Vec<_>) =
+            inside.into_iter().map(|(id, (_, full_truncation))| (id, full_truncation)).unzip();
         let _truncating = directory.truncating.lock();
-        let results = directory.dir.restart_logs(&restarts);
-        for (Restart { log, offset, .. }, _) in restarts.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+        let results = directory.dir.truncate_logs_fully(&truncations);
+        for (FullTruncation { log, offset, .. }, _) in
+            truncations.iter().zip(&results).filter(|(_, result)| result.is_ok())
+        {
             tracing::info!(partition = %log.id(), offset, "the replica continues at the end of the tier");
         }
         Some(ids.into_iter().zip(results).collect())
@@ -87,7 +90,7 @@ impl Starts {
         end_role: impl Fn(),
     ) -> Result<Option<i64>, AppendError> {
         let TieredLog { id, tiered, known, node_id, log, directory } = *replica;
-        if self.will_restart(id) {
+        if self.will_truncate_fully(id) {
             return Ok(None);
         }
         complete_truncation(log, directory, known, node_id)?;
@@ -101,8 +104,8 @@ impl Starts {
             && replica.standing(pointer)? != Standing::Continues
         {
             stop()?;
-            if let Some(restart) = replica.prepare_restart(pointer, end)? {
-                self.restarts.borrow_mut().insert(id, (directory.clone(), restart));
+            if let Some(full_truncation) = replica.prepare_full_truncation(pointer, end)? {
+                self.truncations.borrow_mut().insert(id, (directory.clone(), full_truncation));
                 return Ok(None);
             }
         }
@@ -144,11 +147,20 @@ impl TieredLog<'_> {
             let batch = log.batch_with_epoch(offset)?;
             Ok(batch.map(|it| TierEpoch { epoch: it.partition_leader_epoch, start_offset: it.base_offset }))
         };
-        Standing::of(pointer, log.log_start_offset()..log.log_end_offset(), |offset| log.listed_epoch(offset), batch)
+        Standing::of(
+            pointer,
+            log.local_log_start_offset()..log.log_end_offset(),
+            |offset| log.listed_epoch(offset),
+            batch,
+        )
     }
 
     /// The role of the log has ended.
-    fn prepare_restart(&self, pointer: &TierPointer, end: &TierEnd) -> Result<Option<Restart>, AppendError> {
+    fn prepare_full_truncation(
+        &self,
+        pointer: &TierPointer,
+        end: &TierEnd,
+    ) -> Result<Option<FullTruncation>, AppendError> {
         let _truncating = self.directory.truncating.lock();
         // A follower can have caught up in the last moment, and have joined the in-sync replicas.
         let standing = self.standing(pointer)?;
@@ -162,7 +174,7 @@ impl TieredLog<'_> {
         if self.known.has_committed_records(self.node_id) {
             producers.retain(|it| it.coordinator_epoch < 0 || it.current_txn_first_offset >= 0);
         }
-        Ok(Some(Restart { log, offset: pointer.end, leader_epoch, producers }))
+        Ok(Some(FullTruncation { log, offset: pointer.end, leader_epoch, producers }))
     }
 
     /// Saves the records that the tier does not have, if they may have been committed.
@@ -172,7 +184,7 @@ impl TieredLog<'_> {
         pointer: &TierPointer,
         epochs: &[TierEpoch],
     ) -> Result<(), StorageError> {
-        let (log, start) = (self.log, self.log.log_start_offset());
+        let (log, start) = (self.log, self.log.local_log_start_offset());
         let own = tier_epochs(&log.epochs());
         let committed = start..log.high_watermark();
         let offset = match standing {
@@ -209,7 +221,7 @@ impl TieredLog<'_> {
                     .append(marker, AppendInfo { leader_epoch, now_ms, origin: Origin::Marker { is_v2: false } })?,
             );
         }
-        last.map_or(Ok(()), |last| last.position.wait())?;
+        last.map_or(Ok(()), |last| last.pending.wait())?;
         tracing::info!(partition = %self.log.id(), transactions = open.len(), "restored the markers of tiered transactions");
         Ok(true)
     }

@@ -9,7 +9,7 @@ use ::tier::schedule::Schedule;
 use ::tier::{ManifestName, ObjectBuilder, seal_twice};
 use bytes::Bytes;
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierManifest, TierObject, TierPointer};
-use storage::{AbortedTransaction, Export, ExportError, Offer};
+use storage::{AbortedTransaction, Export, ExportError, RepairResponse};
 use store::StoreError;
 use tokio::time::{sleep, timeout};
 
@@ -103,7 +103,7 @@ impl Copier<'_> {
             _ if self.schedule.is_sweep_due(now_ms) => Operation::Sweep,
             Some(start) => Operation::Trim(start),
             None => match partition? {
-                partition if partition.log.log_start_offset() > pointer.end => Operation::Bridge(partition),
+                partition if partition.log.local_log_start_offset() > pointer.end => Operation::Bridge(partition),
                 partition if pointer.manifest.is_empty() => {
                     let is_needed = partition.log.high_watermark() > pointer.end
                         && !self.leader.settings(&partition).tier.is_copy_disabled;
@@ -126,7 +126,7 @@ impl Copier<'_> {
     /// Compares the folder with the pointer. Returns true if it has deleted all garbage. Otherwise it may have committed another pointer.
     pub(super) async fn sweep(&mut self) -> Result<bool, TierError> {
         let Leader { node, folder, .. } = self.leader;
-        let local_start = self.leader.partition().map(|partition| partition.log.log_start_offset());
+        let local_start = self.leader.partition().map(|partition| partition.log.local_log_start_offset());
         let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
         let listed = node.tier_store()?.list(folder.as_str()).await?;
         let listing = Listing::new(folder, &pointer, listed.into_iter().map(|file| file.key));
@@ -151,7 +151,7 @@ impl Copier<'_> {
     async fn adopt(&self, pointer: &TierPointer, listing: &Listing<'_>) -> Result<bool, TierError> {
         let Leader { node, tier, folder, .. } = self.leader;
         // Another copy of the cluster also leaves newer manifests. But only the own commits let a log start above the pointer.
-        if self.leader.partition().is_none_or(|led| led.log.log_start_offset() <= pointer.end) {
+        if self.leader.partition().is_none_or(|led| led.log.local_log_start_offset() <= pointer.end) {
             node.tier_store()?.await_ownership().await?;
         }
         if node.published().image.tiers.is_barred() {
@@ -187,7 +187,7 @@ impl Copier<'_> {
         if node.published().image.cluster.tier_caretaker() == Some(node.id) && !tier.checked_backups.initialized() {
             return Err(ExportError::Changed.into());
         }
-        let from = old_end.max(led.log.log_start_offset());
+        let from = old_end.max(led.log.local_log_start_offset());
         let overlaps = from < end && end <= led.log.log_end_offset();
         if overlaps {
             // A former leader also finds newer manifests.
@@ -209,7 +209,7 @@ impl Copier<'_> {
 
     /// The leader's retention was ahead when tiering began, or it has lost segments.
     async fn bridge(&mut self, pointer: &TierPointer, partition: &Partition) -> Result<(), TierError> {
-        let local_start = partition.log.log_start_offset();
+        let local_start = partition.log.local_log_start_offset();
         // A lost commit, or a start that has just risen, also explains the distance.
         self.sweep().await?;
         if self.leader.pointer().as_ref() != Some(pointer) || local_start <= pointer.end {
@@ -244,9 +244,9 @@ impl Copier<'_> {
         let mut holders = Vec::new();
         for broker in known.replicas.iter().copied().filter(|id| *id != node.id) {
             let first_offset = match peer_reads::ask(node, broker, term.id, Wanted::Offset(from)).await {
-                Ok(Offer::LacksBelow(offset)) => Some(offset),
-                Ok(Offer::Batches(_)) => Some(from),
-                Ok(Offer::DamagedBelow(_)) | Err(_) => None,
+                Ok(RepairResponse::LacksBelow(offset)) => Some(offset),
+                Ok(RepairResponse::Batches(_)) => Some(from),
+                Ok(RepairResponse::DamagedBelow(_)) | Err(_) => None,
             };
             let cannot_lead = first_offset.is_none() || !known.isr.contains(&broker);
             holders.extend((first_offset < Some(below)).then_some((cannot_lead, first_offset, broker)));

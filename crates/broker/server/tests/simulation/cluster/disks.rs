@@ -170,7 +170,8 @@ fn recover(node: &Node) -> Logs {
     for path in &node.config.node.log_dirs {
         let opened = LogDir::open(node.host(), path, node.options.log_dirs.clone());
         let (dir, _) = opened.unwrap_or_else(|error| panic!("a log directory of node {} is damaged: {error}", node.id));
-        let starts: Vec<_> = dir.logs().iter().map(|log| (log.dir().to_owned(), log.log_start_offset())).collect();
+        let starts: Vec<_> =
+            dir.logs().iter().map(|log| (log.dir().to_owned(), log.local_log_start_offset())).collect();
         for log in dir.logs() {
             check_aborted(node.id, &log)
                 .unwrap_or_else(|error| panic!("{} on node {} cannot be read: {error}", log.id(), node.id));

@@ -57,7 +57,7 @@ pub enum Event {
     RepairedSector,
     RepairedHeader,
     HangingDisk,
-    SpentEpoch,
+    FencedEpoch,
     RestoredSnapshot,
     RestoredController,
     WritesOnWitness,

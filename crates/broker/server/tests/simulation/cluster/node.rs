@@ -337,7 +337,7 @@ async fn scrub<T>(server: &Server, status: &Status) -> T {
 async fn observe_logs<T>(server: &Server, status: &Status, events: &Events) -> T {
     loop {
         for log in server.logs() {
-            events.add_if(log.spent_epoch().is_some(), Event::SpentEpoch);
+            events.add_if(log.fenced_epoch().is_some(), Event::FencedEpoch);
             if (&*log.id().topic, log.id().partition) == (TOPIC, 0) {
                 status.busy_log.replace(Arc::downgrade(&log));
             }

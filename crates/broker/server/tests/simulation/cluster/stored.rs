@@ -114,7 +114,7 @@ impl Content<'_> {
 
 /// Returns the start offset and the batches of an open log. Fails after a disk error or during a truncation.
 fn read(log: &Log) -> Result<(i64, Bytes), Box<dyn Error>> {
-    let (start, end, mut bytes) = (log.log_start_offset(), log.log_end_offset(), Vec::new());
+    let (start, end, mut bytes) = (log.local_log_start_offset(), log.log_end_offset(), Vec::new());
     let mut offset = start;
     while offset < end {
         let request = ReadRequest { offset, max_bytes: 1 << 24, min_one_batch: true, up_to: ReadLimit::LogEnd };

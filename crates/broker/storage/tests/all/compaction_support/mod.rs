@@ -64,7 +64,7 @@ impl RunningLog {
             builder.push(NOW_MS, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]);
         }
         let appended = self.log.append(builder.build(), info()).expect("the append succeeds");
-        appended.position.wait().expect("the disk works");
+        appended.pending.wait().expect("the disk works");
         for (offset, (key, value)) in (appended.base_offset..).zip(rows) {
             keys.appended.push((offset, key.clone(), value.clone()));
         }
@@ -103,7 +103,7 @@ fn last_of_each(rows: &[(i64, String, Value)]) -> BTreeMap<String, (i64, Value)>
 pub fn read_records(log: &Log) -> Vec<(i64, String, Value)> {
     let text = |bytes: Bytes| String::from_utf8(bytes.to_vec()).expect("text");
     let mut rows = Vec::new();
-    for (_, batch) in read_all(log, log.log_start_offset()) {
+    for (_, batch) in read_all(log, log.local_log_start_offset()) {
         for record in records(&batch, 1 << 20).expect("a batch") {
             let record = record.expect("a record");
             rows.push((record.offset, record.key.map(text).expect("a key"), record.value.map(text)));

@@ -109,7 +109,7 @@ impl Partition {
 
     /// Checks all records of the log, and the state that follows from them.
     pub fn check_content(&mut self, log: &Log, segment_bases: &[i64]) {
-        let start = log.log_start_offset();
+        let start = log.local_log_start_offset();
         let committed_end = if self.has_followers { self.model.committed_end } else { log.high_watermark() };
         let start_max = self.model.start_max.max(committed_end);
         assert!((self.model.start_min..=start_max).contains(&start), "{}: the log starts at {start}", self.id);
@@ -130,7 +130,7 @@ impl Partition {
     }
 
     fn read_all(&self, log: &Log, segment_bases: &[i64]) -> Found {
-        let (mut found, mut offset) = (Found::default(), log.log_start_offset());
+        let (mut found, mut offset) = (Found::default(), log.local_log_start_offset());
         while offset < self.model.end() {
             match fetch(log, offset, ReadLimit::LogEnd) {
                 Ok((batches, _)) => {
@@ -222,7 +222,7 @@ impl Partition {
     /// Checks the sequence numbers, with which the log recognizes duplicates.
     fn check_producers(&self, log: &Log, found: &Found) {
         let headers = self.model.batches.iter().map(|batch| batch.header);
-        let kept = headers.filter(|header| header.base_offset >= log.log_start_offset());
+        let kept = headers.filter(|header| header.base_offset >= log.local_log_start_offset());
         let sent = kept.filter(|header| header.has_producer_id() && !header.is_control());
         let last_batches: BTreeMap<_, _> = sent.map(|header| (header.producer_id, header)).collect();
         // As in Kafka, compaction protects only the newest batch of a producer, which a truncation can remove afterwards.
@@ -247,7 +247,7 @@ impl Partition {
 
     fn check_timestamps(&self, log: &Log, found: &Found) {
         let mut records: Vec<Record> = found.batches.iter().flat_map(records_of).collect();
-        records.retain(|record| record.offset >= log.log_start_offset());
+        records.retain(|record| record.offset >= log.local_log_start_offset());
         for timestamp in records.iter().step_by(records.len() / 8 + 1).map(|record| record.timestamp) {
             let first = records.iter().find(|record| record.timestamp >= timestamp).map(|record| record.offset);
             let listed = log.offset_for_timestamp(OffsetSpec::Timestamp(timestamp)).expect("the disk works");

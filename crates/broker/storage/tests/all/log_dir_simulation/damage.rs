@@ -23,7 +23,7 @@ const PLACE: [Range<u64>; 4] = [0..12, 16..17, 23..27, 57..61];
 pub enum Damage {
     /// An index or a producer snapshot is removed, is shortened, or has a flipped bit.
     Index,
-    /// The producer snapshots lose their stamps, like those of Apache Kafka.
+    /// The producer snapshots lose their fingerprints, like those of Apache Kafka.
     Snapshots,
     /// A flipped bit in a checkpoint or in the leader epochs.
     Checkpoint,
@@ -55,7 +55,7 @@ impl Damage {
         let flip = |path_part: &str| disk.flip_flushed_bit(path_part, random).map(|(path, _)| path);
         match self {
             Damage::Index => _ = damage_index(disk, &dir, random),
-            Damage::Snapshots => remove_stamps(disk, &dir),
+            Damage::Snapshots => remove_fingerprints(disk, &dir),
             Damage::Checkpoint if random.one_in(3) => {
                 partition.model.has_damaged_epochs |= flip(&format!("{dir}/{}", leader_epochs::NAME)).is_some();
             }
@@ -110,7 +110,7 @@ fn damage_index(disk: &SimDisk, dir: &str, random: &SeededRandom) -> Option<()> 
     }
 }
 
-fn remove_stamps(disk: &SimDisk, dir: &str) {
+fn remove_fingerprints(disk: &SimDisk, dir: &str) {
     tracing::info!(dir, "the producer snapshots are replaced");
     for path in disk.files(&format!("{dir}/0")).iter().filter(|path| has_suffix(path, names::PRODUCER_SNAPSHOT)) {
         let Ok(entries) = producer_snapshot::decode(&content_of(disk, path)) else { continue };

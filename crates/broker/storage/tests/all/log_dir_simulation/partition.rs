@@ -57,11 +57,16 @@ impl Partition {
     /// On a full disk, retention deletes segments without storing the log start offset. With followers, the broker's repair raises it.
     /// `check_content` then verifies that these records have expired.
     pub fn repair_start(&self, log: &Arc<Log>, segment_bases: &[i64]) {
-        let (start, first) = (log.log_start_offset(), segment_bases.first().copied().unwrap_or(0));
+        let (start, first) = (log.local_log_start_offset(), segment_bases.first().copied().unwrap_or(0));
         if self.has_followers && self.config.retention.delete && first > start {
             assert!(start >= self.model.start_min, "{}: the log starts at {start}", self.id);
             assert!(first <= self.model.committed_end, "{}: uncommitted records below {first} have expired", self.id);
-            assert_eq!(log.holes().first(), Some(&(start..first)), "{}: readers must not skip the records", self.id);
+            assert_eq!(
+                log.corrupt_ranges().first(),
+                Some(&(start..first)),
+                "{}: readers must not skip the records",
+                self.id
+            );
             log.advance_log_start(first).expect("the disk works");
         }
     }
@@ -109,7 +114,7 @@ impl Partition {
         set_base_offset_and_epoch(&mut bytes, offset, self.leader_epoch);
         let batch = Batch::new(bytes.freeze());
         let outcome = batch.outcome.clone();
-        appended.position.when_acknowledged(Box::new(move |result| _ = outcome.set(result.is_ok())));
+        appended.pending.when_acknowledged(Box::new(move |result| _ = outcome.set(result.is_ok())));
         self.model.push(batch, self.config.retention.bytes);
         true
     }
@@ -179,7 +184,7 @@ impl Partition {
         let deleted = dir.journal().wait_durable(lsn);
         tracing::debug!(log = %self.id, offset, ?deleted, "delete records");
         if deleted.is_ok() {
-            self.model.start_min = self.model.start_min.max(offset.min(log.log_start_offset()));
+            self.model.start_min = self.model.start_min.max(offset.min(log.local_log_start_offset()));
         }
     }
 }

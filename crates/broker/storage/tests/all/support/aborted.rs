@@ -40,12 +40,12 @@ pub fn hidden_by(mut aborted: Vec<AbortedTransaction>, batches: &[Bytes]) -> BTr
 
 /// Checks that `aborted_transactions` hides exactly the aborted records: in the whole log, and in fetches of a few batches.
 pub fn check_hidden_records(log: &Log, context: &str) {
-    let batches: Vec<Bytes> = read_all(log, log.log_start_offset()).into_iter().map(|(_, batch)| batch).collect();
+    let batches: Vec<Bytes> = read_all(log, log.local_log_start_offset()).into_iter().map(|(_, batch)| batch).collect();
     let outcomes = outcomes(batches.iter());
     for fetched in batches.chunks(batches.len().max(1)).chain(batches.chunks(4)) {
         let (from, to) = (header(&fetched[0]).base_offset, header(&fetched[fetched.len() - 1]).next_offset());
         let aborted = outcomes.range(from..to).filter(|(_, committed)| !**committed).map(|(offset, _)| *offset);
-        let listed = log.aborted_transactions(from.max(log.log_start_offset()), to).expect(context);
+        let listed = log.aborted_transactions(from.max(log.local_log_start_offset()), to).expect(context);
         assert_eq!(hidden_by(listed, fetched), aborted.collect(), "{context}: the hidden batches from {from} to {to}");
     }
 }

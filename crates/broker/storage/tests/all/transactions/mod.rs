@@ -61,7 +61,7 @@ fn check(log: &Log, context: &str) {
         let to = from + 9;
         let overlapping = expected.aborted.iter().filter(|(_, first, last)| *last >= from && *first < to);
         let overlapping: Vec<_> = overlapping.copied().collect();
-        // Until a lost proof is rebuilt, the entries omit the records below `from`.
+        // Until an index without a checksum is rebuilt, the entries omit the records below `from`.
         wait_until(&format!("{context}: the entries from {from} to {to} are whole"), || {
             found_between(from, to) == overlapping
         });
@@ -121,7 +121,7 @@ fn append_many(dir: &LogDir, random: &SeededRandom, appends: usize) {
     for number in 0..appends {
         let (bytes, origin) = writers.next(random);
         let Ok(appended) = log.append(bytes, AppendInfo { origin, ..info() }) else { return };
-        if number % 5 == 0 && appended.position.wait().is_err() {
+        if number % 5 == 0 && appended.pending.wait().is_err() {
             return;
         }
     }
@@ -164,7 +164,7 @@ fn aborted_transactions_are_known_while_they_move_from_memory_to_the_index() {
     for number in 0..400 {
         let (bytes, origin) = writers.next(&random);
         let appended = log.append(bytes, AppendInfo { origin, ..info() }).expect("the disk works");
-        appended.position.wait().expect("the disk works");
+        appended.pending.wait().expect("the disk works");
         if number % 50 == 0 {
             dir.checkpoint().expect("the disk works");
         }
@@ -187,7 +187,7 @@ fn aborted_transactions_are_known_after_a_crash_with_a_damaged_offset_index() {
     for _ in 0..100 {
         let (bytes, origin) = writers.next(&random);
         let appended = log.append(bytes, AppendInfo { origin, ..info() }).expect("the disk works");
-        appended.position.wait().expect("the disk works");
+        appended.pending.wait().expect("the disk works");
     }
     dir.checkpoint().expect("the disk works");
     let path = log.dir().join(names::of_offset(0, names::OFFSET_INDEX));

@@ -14,7 +14,7 @@ const OLD_MS: i64 = NOW_MS - 100_000;
 
 fn append(log: &Arc<Log>, batch: Bytes) {
     let appended = log.append(batch, AppendInfo { origin: Origin::Coordinator, ..info() }).expect("the disk works");
-    appended.position.wait().expect("the disk works");
+    appended.pending.wait().expect("the disk works");
 }
 
 /// Appends a message for each age and a marker.

@@ -40,7 +40,7 @@ fn fill(log: &Arc<Log>) {
         for batch in [record(1, "abort"), record(2, "commit"), marker(1, false), marker(2, true)] {
             log.append(batch, AppendInfo { origin: Origin::Coordinator, ..info() })
                 .expect("the disk works")
-                .position
+                .pending
                 .wait()
                 .expect("the disk works");
         }
@@ -68,7 +68,7 @@ fn fetch(log: &Log, offset: i64) -> Option<(usize, i64)> {
 
 /// Returns the number of records that a consumer receives from the whole log.
 fn consume(log: &Log) -> usize {
-    let fetches = std::iter::successors(fetch(log, log.log_start_offset()), |(_, next)| fetch(log, *next));
+    let fetches = std::iter::successors(fetch(log, log.local_log_start_offset()), |(_, next)| fetch(log, *next));
     fetches.map(|(delivered, _)| delivered).sum()
 }
 

@@ -1,4 +1,4 @@
-//! Followers that replace their logs, and leaders with holes.
+//! Followers that replace their logs, and leaders with corrupt ranges.
 
 use replica::Gap;
 
@@ -59,7 +59,7 @@ fn a_follower_does_not_start_anew_from_a_leader_that_is_silent_or_lacks_its_reco
 }
 
 #[test]
-fn a_leader_with_a_hole_tries_to_hand_over_once_in_ten_minutes() {
+fn a_leader_with_a_corrupt_range_tries_to_hand_over_once_in_ten_minutes() {
     let mut leader = leader(&[1, 2]);
     fetched(&mut leader, now(1, 10), fetch(2, 10)).unwrap();
     let asks = [1, 20_000, 600_001].map(|at_ms| {

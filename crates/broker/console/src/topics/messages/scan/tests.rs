@@ -190,13 +190,13 @@ fn messages_of_transactions_have_their_outcome_and_markers_are_not_messages() {
 }
 
 #[test]
-fn a_batch_that_inflates_too_much_is_reported_and_its_neighbours_are_read() {
+fn a_batch_that_decompresses_to_too_many_bytes_is_reported_and_its_neighbours_are_read() {
     let mut log = Log::default();
-    for size in [1, INFLATED_BYTES_MAX, 1000] {
+    for size in [1, DECOMPRESSED_BYTES_MAX, 1000] {
         log.append(|offset| BatchBuilder::new(offset, Compression::Zstd).append(5, None, Some(&vec![0; size]), &[]));
     }
     let found = pages(&[log], Direction::Backward, &Filter::default(), 50, 20);
     let sizes: Vec<_> = found.iter().map(|found| found.value.as_ref().map(|value| value.bytes.len())).collect();
     assert_eq!(sizes, [Some(200), None, Some(1)]);
-    assert_eq!(found[1].unreadable, Some((1, BatchError::TooLarge { max_bytes: INFLATED_BYTES_MAX })));
+    assert_eq!(found[1].unreadable, Some((1, BatchError::TooLarge { max_bytes: DECOMPRESSED_BYTES_MAX })));
 }

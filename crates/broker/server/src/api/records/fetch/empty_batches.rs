@@ -23,8 +23,8 @@ const KAFKA_PYTHON_VERSION: i16 = 4;
 const READ_BYTES: usize = 1024 * 1024;
 /// After this many bytes of empty batches, the next fetch continues the search.
 const SEARCH_BYTES_MAX: usize = 16 * READ_BYTES;
-/// A batch that inflates to more bytes counts as a batch with records.
-const INFLATED_BYTES_MAX: usize = 16 * READ_BYTES;
+/// A batch that decompresses to more bytes counts as a batch with records.
+const DECOMPRESSED_BYTES_MAX: usize = 16 * READ_BYTES;
 
 /// Returns whether a read from `offset` can contain a batch without records for the consumer.
 fn may_be_in(data: &SliceData, offset: i64, version: i16) -> bool {
@@ -41,7 +41,7 @@ fn may_be_in(data: &SliceData, offset: i64, version: i16) -> bool {
 
 /// Returns whether the reader can fail at the batches of this read, or at the order of its aborted transactions.
 pub(super) fn needs_filter(read: &PartitionRead, request: &ReadRequest, version: i16) -> bool {
-    let is_old_consumer = version <= VERSION_MAX && request.up_to != ReadLimit::Shared;
+    let is_old_consumer = version <= VERSION_MAX && request.up_to != ReadLimit::Follower;
     let needs_order = version == KAFKAJS_VERSION && read.aborted.as_ref().is_some_and(|aborted| aborted.len() > 1);
     is_old_consumer && (needs_order || may_be_in(&read.slice.data, request.offset, version))
 }
@@ -62,7 +62,7 @@ fn is_empty_from(offset: i64, header: &BatchHeader, batch: &[u8]) -> bool {
     if header.base_offset >= offset || !has_gaps || verify(batch).is_err() {
         return false;
     }
-    let Ok((header, payload)) = open_batch(header, batch, INFLATED_BYTES_MAX) else { return false };
+    let Ok((header, payload)) = open_batch(header, batch, DECOMPRESSED_BYTES_MAX) else { return false };
     let is_before = |delta: i32| header.base_offset.saturating_add(delta.into()) < offset;
     RecordRefs::new(header.records_count, &payload)
         .all(|record| record.is_ok_and(|record| is_before(record.offset_delta)))

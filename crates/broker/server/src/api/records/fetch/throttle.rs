@@ -59,7 +59,7 @@ impl Throttled {
 fn is_throttled(target: &Target, follower: i32) -> bool {
     let replica = target.partition.as_ref().ok().and_then(|partition| partition.replica.as_ref());
     replica.is_some_and(|replica| {
-        target.requested.fetch_offset < replica.log().readable_end(storage::ReadLimit::Shared)
+        target.requested.fetch_offset < replica.log().readable_end(storage::ReadLimit::Follower)
             && replica.throttles(follower)
     })
 }

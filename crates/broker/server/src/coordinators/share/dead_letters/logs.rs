@@ -17,7 +17,7 @@ use crate::partitions::Partition;
 use crate::partitions::tier::{TierReader, TierUse};
 
 /// The records of a batch that is larger after decompression get letters without a copy.
-const INFLATED_BYTES_MAX: usize = 64 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 const READ_BYTES: usize = 1 << 20;
 /// The time for which the leader of a dead letter partition waits for its followers.
 const REPLICATION_TIMEOUT_MS: u16 = 20_000;
@@ -44,7 +44,8 @@ pub(super) fn copy_records(reader: TierReader, source: &Partition, letters: &mut
 }
 
 fn copy_batch(header: &BatchHeader, batch: &[u8], letters: &mut LetterBatch) {
-    let Ok((header, payload)) = open_batch(header, batch, INFLATED_BYTES_MAX.min(*storage::INFLATED_BYTES_MAX)) else {
+    let Ok((header, payload)) = open_batch(header, batch, DECOMPRESSED_BYTES_MAX.min(*storage::DECOMPRESSED_BYTES_MAX))
+    else {
         return;
     };
     for record in RecordRefs::new(header.records_count, &payload).map_while(Result::ok) {
@@ -72,7 +73,7 @@ async fn append(broker: &Broker, destination: LetterPartition, batch: Bytes) -> 
         error => error.code(),
     })?;
     partition.meter.produced();
-    if partition.acknowledgements.wait(vec![appended.position]).await != Ok(true) {
+    if partition.acknowledgements.wait(vec![appended.pending]).await != Ok(true) {
         return Err(ErrorCode::KafkaStorageError);
     }
     let deadline = Instant::now() + Duration::from_millis(REPLICATION_TIMEOUT_MS.into());
