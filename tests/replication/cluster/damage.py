@@ -111,7 +111,7 @@ def no_whole_replica(cluster):
     """if a compacted partition has no whole replica, an operator can let its replicas mix their batches"""
     topic = stored(cluster, "mixture", {"cleanup.policy": "compact"})
     for node in cluster.brokers:
-        # Without the proof, the size of the damaged batch is unknown.
+        # Without the index checksum, the size of the damaged batch is unknown.
         path = segments(node, topic)[node.id]
         path.write_bytes(path.read_bytes()[:-1])
         path.with_suffix(".txnproof").unlink()

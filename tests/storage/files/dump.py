@@ -90,6 +90,6 @@ def check_epochs(data, text):
 
 
 def check_names(data):
-    """Checks that the directory contains only files of Apache Kafka, and the proofs of its transaction indexes."""
+    """Checks that the directory contains only files of Apache Kafka, and the checksums of its transaction indexes."""
     strange = [str(path.relative_to(data)) for path in data.rglob("*") if path.is_file() and not KAFKAS_NAMES.fullmatch(path.name)]
     check(not strange, f"unknown files: {strange[:5]}")
