@@ -107,7 +107,7 @@ impl Tiers {
         objects.retain(|object| object.end_offset > pointer.start);
         let mut end = objects.first().map_or(pointer.start, |first| first.base_offset.min(pointer.start));
         for object in &objects {
-            assert_eq!(object.base_offset, end, "{name} has a hole or an overlap");
+            assert_eq!(object.base_offset, end, "{name} has a gap or an overlap");
             end = object.end_offset;
             if checked.objects.insert(object.name.clone()) {
                 self.check_object(clients, partition, object, checked);
