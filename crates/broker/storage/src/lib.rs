@@ -38,7 +38,7 @@
 //! Only missing pages need disk reads. While the journal writes, these reads are smaller and take turns with it.
 //!
 //! # Removing records
-//! 1. [`Log::delete_records`] or [`LogDir::apply_retention`] determines the new log start offset (`retention`, pure).
+//! 1. [`Log::delete_records`] or [`LogDir::apply_retention`] determines the new log start offset (`log::retention_rules`, pure).
 //! 2. The journal stores the offset. It takes effect when it is durable.
 //! 3. Retention renames the segments below it to `.deleted`. Their files stay for `file.delete.delay.ms`, so that readers can finish.
 //!
@@ -91,35 +91,27 @@ pub mod segment;
 
 mod cleaner;
 mod error;
-mod flipped_bit;
-mod history;
-mod ids;
 mod journal;
 mod log;
 mod log_dir;
-mod lost_records;
-mod retention;
-mod tail;
-mod throttle;
+mod pacing;
 
 pub use cleaner::{Cleaned, Cleaner, CleanerSettings, CompactionRules, UnreadableBatches};
-pub use error::{AppendError, DeletionError, ReadError, StorageError};
+pub use error::{LostOffsets, LostRecords, StorageError};
 pub use files::producer_snapshot::ProducerEntry;
 pub use files::transaction_index::AbortedTransaction;
-pub use history::History;
-pub use ids::{TopicIdPartition, TopicPartition};
+pub use files::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AcceptedLoss, AppendInfo, Appended, Applied, DECOMPRESSED_BYTES_MAX, ErasureError, Export, ExportError, Exported,
-    LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage, OffsetSpec, PendingAppend, ReadLimit,
-    ReadRequest, Repair, RepairResponse, Scan, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
+    AcceptedLoss, AppendError, AppendInfo, Appended, Applied, DECOMPRESSED_BYTES_MAX, DeletionError, DeletionRefusal,
+    ErasureError, Export, ExportError, Exported, LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage,
+    OffsetSpec, PendingAppend, ReadError, ReadLimit, ReadRequest, Repair, RepairResponse, RetentionRules, Scan,
+    SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ErasedTopic, FullTruncation, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport, lock,
-    overhead_bytes, recover,
+    ErasedTopic, FullTruncation, History, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport,
+    lock, overhead_bytes, recover,
 };
-pub use lost_records::{LostOffsets, LostRecords};
+pub use pacing::Throttle;
 pub use producers::Origin;
-pub use retention::{DeletionRefusal, RetentionRules};
 pub use segment::{BatchChecker, Pages};
-pub use throttle::Throttle;

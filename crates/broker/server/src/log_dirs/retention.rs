@@ -1,6 +1,6 @@
 //! Applies retention periodically (`log.retention.check.interval.ms`). The log directories decide what to delete.
 //!
-//! 1. `storage::retention` (pure), or a DeleteRecords request, determines the new log start offset.
+//! 1. `storage::RetentionRules` (pure), or a DeleteRecords request, determines the new log start offset.
 //! 2. The journal stores the new offset. When it is durable, it takes effect and the client receives the response.
 //! 3. The log renames the segments below it to `.deleted`, and removes them after `file.delete.delay.ms`.
 

@@ -4,6 +4,8 @@
 //! as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
+pub(crate) mod flipped_bit;
+mod ids;
 pub mod index_checksum;
 pub mod leader_epochs;
 mod line_file;
@@ -26,7 +28,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use crate::TopicIdPartition;
+pub use ids::{TopicIdPartition, TopicPartition};
 pub use whole::{load_whole, remove_if_there, set_marker, store_whole};
 
 /// Shows to which partition a derived file belongs: the CRC-32C of the topic id and the partition number (i32).

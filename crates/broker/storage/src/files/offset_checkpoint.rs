@@ -9,8 +9,8 @@ use std::path::Path;
 
 use host::Disk;
 
+use super::flipped_bit::{FlippedBit, flipped_bit};
 use super::{FileError, Malformed, line_file, whole};
-use crate::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Recovery points, exclusive.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use protocol::Uuid;
 use protocol::records::{BatchHeader, Batches, verify};
 
-use crate::TopicIdPartition;
+use crate::files::TopicIdPartition;
 
 /// Bytes of an entry before the topic name.
 pub(super) const FIXED_BYTES: usize = 1 + 16 + 4 + 8 + 4 + 2 + 4;

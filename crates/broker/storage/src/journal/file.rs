@@ -21,7 +21,7 @@ use std::sync::Arc;
 use host::{AlignedBuffer, BLOCK_BYTES, Disk, File, OpenMode, Random};
 
 use super::Lsn;
-use crate::flipped_bit::{FlippedBit, flipped_bit};
+use crate::files::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Position of the ring in the file, in bytes.
 pub(super) const RING_START: u64 = 2 * BLOCK_BYTES as u64;

@@ -9,7 +9,7 @@
 
 use host::{AlignedBuffer, BLOCK_BYTES};
 
-use crate::flipped_bit::{FlippedBit, flipped_bit};
+use crate::files::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Header size in bytes.
 pub(super) const HEADER_BYTES: usize = 64;

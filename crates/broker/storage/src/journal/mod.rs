@@ -36,12 +36,12 @@ use host::{Disk, File, OpenMode, Random};
 use meter::{Histogram, HistogramReading, Scale};
 
 pub(crate) use entry::{DamagedEntry, Entry, EntryKind, Owner, ReadEntry};
-pub(crate) use file::{FORMAT_VERSION, GROWTH_BYTES_MAX};
+pub(crate) use file::GROWTH_BYTES_MAX;
 pub(crate) use folder::{guard_metadata_log, remove};
 pub(crate) use scan::{Gap, Recovered};
 pub(crate) use stall::{Progress, StallDetector};
 
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::names::JOURNAL_DIR;
 use layout::Layout;
 use queue::Queue;
@@ -202,7 +202,9 @@ impl FoundJournal {
         };
         read().map_err(|error| match error {
             Unreadable::Io(source) => StorageError::io(&dir.join(JOURNAL_DIR), source),
-            Unreadable::Newer(version) => StorageError::NewerJournal { dir: dir.to_owned(), version },
+            Unreadable::Newer(version) => {
+                StorageError::NewerJournal { dir: dir.to_owned(), version, version_max: file::FORMAT_VERSION }
+            }
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::{Entry, Lsn};
-use crate::StorageError;
+use crate::error::StorageError;
 
 /// Called when a producer can append.
 pub(super) type Turn = Box<dyn FnOnce() + Send>;

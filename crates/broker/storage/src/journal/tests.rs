@@ -13,7 +13,10 @@ use protocol::records::BatchBuilder;
 use super::file::RING_START;
 use super::frame::{FrameHeader, HEADER_BYTES};
 use super::{FoundJournal, Journal, JournalCallbacks, JournalLimits, Recovered};
-use crate::{AppendInfo, LogConfig, LogDir, LogDirOptions, Origin, TopicIdPartition};
+use crate::files::TopicIdPartition;
+use crate::log::{AppendInfo, LogConfig};
+use crate::log_dir::{LogDir, LogDirOptions};
+use crate::producers::Origin;
 
 const DIR: &str = "/data";
 const RING: &str = "/data/yeoul.journal/ring";

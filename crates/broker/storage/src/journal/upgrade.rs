@@ -2,7 +2,7 @@
 
 use super::Journal;
 use super::file::{Superblock, Superblocks};
-use crate::StorageError;
+use crate::error::StorageError;
 
 impl Journal {
     /// Stores both superblocks again, unless both are intact and have the current format version. Call this before the first new entry is

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use host::threads::Mutex;
 
 use super::Lsn;
-use crate::StorageError;
+use crate::error::StorageError;
 
 type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 

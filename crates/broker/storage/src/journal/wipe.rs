@@ -8,7 +8,7 @@ use host::BLOCK_BYTES;
 
 use super::file::{self, RING_START, ZERO_BYTES};
 use super::{Journal, Lsn};
-use crate::StorageError;
+use crate::error::StorageError;
 
 /// Zeroes per write while entries wait. With less, the flushes of a slow disk would stretch a wipe beyond a minute.
 const BUSY_ZERO_BYTES: usize = 256 * 1024;

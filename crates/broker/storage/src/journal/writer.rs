@@ -14,7 +14,7 @@ use super::layout::{Layout, frame_payload_bytes};
 use super::queue::{Queue, QueuedEntry};
 use super::ring::FrameMark;
 use super::{Journal, Lsn};
-use crate::StorageError;
+use crate::error::StorageError;
 
 /// The right to write the journal, with the buffers for it.
 pub(super) struct JournalWriter {

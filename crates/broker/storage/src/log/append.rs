@@ -7,11 +7,11 @@ use protocol::records::{BatchHeader, SchemaCheck, set_base_offset_and_epoch};
 
 use super::leadership::Role;
 use super::producer_files::PendingSnapshot;
+use super::tail::TailBatch;
 use super::validate::{Checked, CheckedBatch, check};
 use super::{AppendInfo, Appended, Log, LogConfig, Origin, PendingAppend, Writer};
 use crate::journal::{Entry, EntryKind};
 use crate::producers::{Admission, Duplicate};
-use crate::tail::TailBatch;
 use crate::{AppendError, StorageError};
 
 impl Log {

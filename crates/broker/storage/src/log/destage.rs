@@ -9,13 +9,13 @@ use protocol::records::BatchHeader;
 
 use super::flush::sync_segment;
 use super::gaps::crosses_boundary;
+use super::tail::TailBatch;
 use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
 use crate::files::leader_epochs::EpochStart;
 use crate::files::names;
-use crate::log_dir::WriteThrottle;
+use crate::pacing::WriteThrottle;
 use crate::segment::Segment;
-use crate::tail::TailBatch;
 
 /// Writes of at least this size reserve disk space for later writes.
 const RESERVING_BYTES_MIN: usize = 16 * 1024;

@@ -10,7 +10,7 @@ use super::space_ahead::Growth;
 use super::{DESTAGE_BYTES, Log};
 use crate::StorageError;
 use crate::files::{leader_epochs, names, partition_metadata};
-use crate::log_dir::WriteThrottle;
+use crate::pacing::WriteThrottle;
 use crate::segment::Segment;
 
 impl Log {

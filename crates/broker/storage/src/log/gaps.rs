@@ -8,7 +8,7 @@
 
 use protocol::records::BatchHeader;
 
-use crate::tail::TailBatch;
+use super::tail::TailBatch;
 
 /// The distance between two boundaries. A batch has fewer offsets.
 pub(super) const BOUNDARY_OFFSETS: i64 = 1 << 30;

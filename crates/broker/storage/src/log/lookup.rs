@@ -3,8 +3,8 @@
 use protocol::records::{BatchHeader, NO_TIMESTAMP, records};
 
 use super::config::DECOMPRESSED_BYTES_MAX;
+use super::tail::TailBatch;
 use super::{Log, OffsetSpec, TimestampOffset};
-use crate::tail::TailBatch;
 use crate::{ReadError, StorageError};
 
 impl Log {

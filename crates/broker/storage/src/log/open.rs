@@ -22,6 +22,7 @@ use super::roll::ActiveFacts;
 use super::route::Routing;
 use super::segment_list::SegmentList;
 use super::status::Status;
+use super::tail::Tail;
 use super::tiered::TierBounds;
 use super::unflushed::unflushed_ends;
 use super::watch::Watchers;
@@ -32,7 +33,6 @@ use crate::journal::Lsn;
 use crate::log_dir::Context;
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
-use crate::tail::Tail;
 use crate::{StorageError, TopicIdPartition};
 
 /// The directory of a log, and offsets from the checkpoint files.

@@ -7,10 +7,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::records::Batches;
 
+use super::tail::Tail;
 use super::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::segment::{BatchChecker, Pages, Segment, SegmentError, SegmentRange};
-use crate::tail::Tail;
 use crate::{ReadCheck, ReadError, StorageError};
 
 /// Bytes per read when batches are only inspected.

@@ -10,10 +10,10 @@ use host::OpenMode;
 use super::Log;
 use super::flush::{sync_segment, trim};
 use super::producer_files::{PendingSnapshot, snapshot_path};
+use super::retention_rules::{Expired, LogBounds, SegmentExtent, expired};
 use crate::StorageError;
 use crate::files::{is_full, names};
 use crate::journal::Lsn;
-use crate::retention::{Expired, LogBounds, SegmentExtent, expired};
 use crate::segment::{FileState, Segment};
 
 /// What retention must do with a log.

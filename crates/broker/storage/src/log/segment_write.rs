@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::Log;
 use super::destage::{DestageState, extend};
 use super::flush::sync_segment;
+use super::tail::TailBatch;
 use crate::StorageError;
 use crate::files::names;
 use crate::segment::Segment;
-use crate::tail::TailBatch;
 
 /// Largest size of a write, unless a single batch is larger.
 const WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Log;
+use super::retention_rules::requested_start;
 use crate::journal::{EntryKind, Lsn};
-use crate::retention::requested_start;
 use crate::{DeletionError, StorageError};
 
 impl Log {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use host::threads::Mutex;
 
 use super::LogDir;
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::log::{Log, PendingAppend};
 
 type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;

@@ -10,7 +10,7 @@ use protocol::Uuid;
 
 use super::LogDir;
 use super::open::Offsets;
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::{FileError, clean_shutdown, load_whole, names, remove_if_there, store_whole};
 
 /// The broker epoch of an open log directory.

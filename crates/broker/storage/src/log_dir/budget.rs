@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use super::Context;
+use super::context::Context;
 
 /// A sweep visits every log, so segment writers start one only after this many new bytes.
 const SWEEP_BYTES: u64 = 8 * 1024 * 1024;

@@ -7,11 +7,11 @@ use host::threads::Mutex;
 
 use super::context::Context;
 use super::parallel::in_parallel;
-use super::write_throttle::{RingFill, WriteThrottle};
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::offset_checkpoint;
 use crate::journal::Lsn;
 use crate::log::Log;
+use crate::pacing::{RingFill, WriteThrottle};
 
 /// A checkpoint flushes fewer logs in turn, which delays the writes of the journal less.
 const PARALLEL_LOGS_MIN: usize = 512;

@@ -2,12 +2,13 @@
 
 use host::HashMap;
 
+use super::LogDir;
+use super::context::Context;
 use super::open::Offsets;
-use super::{Context, LogDir};
 use crate::cleaner::CleanError;
-use crate::files::{offset_checkpoint, remove_if_there};
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, TopicPartition, offset_checkpoint, remove_if_there};
 use crate::log::Log;
-use crate::{StorageError, TopicIdPartition, TopicPartition};
 
 /// The end of the cleaned part of each log, exclusive.
 pub(super) type CleanedOffsets = HashMap<TopicIdPartition, i64>;

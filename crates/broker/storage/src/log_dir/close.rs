@@ -6,11 +6,12 @@ use std::sync::Arc;
 use host::Host;
 
 use super::parallel::in_parallel;
-use super::{LogDir, LogDirOptions, RecoveryReport, WriteThrottle};
-use crate::StorageError;
+use super::{LogDir, LogDirOptions, RecoveryReport};
+use crate::error::StorageError;
 use crate::files::clean_shutdown;
 use crate::journal;
 use crate::log::Log;
+use crate::pacing::WriteThrottle;
 
 impl LogDir {
     /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and removes the journal.

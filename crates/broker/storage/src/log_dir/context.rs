@@ -18,13 +18,15 @@ use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::Reserve;
 use super::segment_writers::{LargeWrites, SegmentWriters};
+use super::space_limits::SpaceLimits;
 use super::suspects::Suspects;
 use super::unopened::UnopenedLog;
 use super::work::Work;
-use super::{ColdReads, ErasedTopic, LogDirOptions, SpaceLimits};
-use crate::TopicPartition;
+use super::{ErasedTopic, LogDirOptions};
+use crate::files::TopicPartition;
 use crate::journal::Journal;
 use crate::log::Log;
+use crate::pacing::ColdReads;
 
 /// State that the logs of a directory share.
 pub(crate) struct Context {

@@ -14,10 +14,10 @@ use std::time::Duration;
 use super::LogDir;
 use super::futures::copied_partition;
 use super::open::Logs;
-use crate::files::names;
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, TopicPartition, names};
 use crate::journal::{EntryKind, Lsn};
 use crate::log::Log;
-use crate::{StorageError, TopicIdPartition, TopicPartition};
 
 /// The longest directory name in bytes.
 const NAME_BYTES_MAX: usize = 255;

@@ -7,10 +7,10 @@ use host::threads::uptime;
 
 use super::context::Context;
 use super::work::{CheckpointWaiter, Todo};
-use super::write_throttle::WriteThrottle;
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::journal;
 use crate::log::Log;
+use crate::pacing::WriteThrottle;
 
 /// Delay before a retry.
 const RETRY: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use protocol::Uuid;
 use protocol::records::ErasedRecords;
 
 use super::LogDir;
-use crate::ErasureError;
+use crate::log::ErasureError;
 
 /// The erased records of a topic. All log directories of a broker share it.
 #[derive(Debug)]

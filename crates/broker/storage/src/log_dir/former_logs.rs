@@ -10,7 +10,7 @@ use protocol::records::ErasedRecords;
 
 use super::salvage::Salvage;
 use super::{LogDir, delete};
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::{names, partition_metadata};
 
 /// A directory that is named after a partition of the topic.

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::LogDir;
 use super::delete::{DELETED, unique_name};
-use crate::files::partition_metadata;
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, TopicPartition, partition_metadata};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
-use crate::{StorageError, TopicIdPartition, TopicPartition};
 
 /// Suffix of the directory of a copy.
 const FUTURE: &str = "-future";

@@ -6,7 +6,7 @@ use host::threads::Mutex;
 
 use super::LogDir;
 use super::context::Context;
-use crate::StorageError;
+use crate::error::StorageError;
 
 type Callback = Box<dyn FnOnce(StorageError) + Send>;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use super::LogDir;
 use super::context::Context;
 use super::open::Offsets;
-use crate::files::offset_checkpoint;
-use crate::{StorageError, TopicPartition};
+use crate::error::StorageError;
+use crate::files::{TopicPartition, offset_checkpoint};
 
 impl LogDir {
     /// Stores the high watermarks of all logs, if any has changed. Blocks on disk I/O.
@@ -52,7 +52,7 @@ impl Context {
         if !is_outdated(&self.stored_high_watermarks.load(), &current) {
             return Ok(());
         }
-        let of = |log: &crate::Log| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
+        let of = |log: &crate::log::Log| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
         self.store_offsets(offset_checkpoint::HIGH_WATERMARK, of, |_| true)?;
         self.note_high_watermarks(current);
         Ok(())

@@ -8,18 +8,17 @@ mod budget;
 mod checkpoint;
 mod cleaned_offsets;
 mod close;
-mod cold_read_throttle;
-mod cold_reads;
 mod context;
 mod delete;
 mod destager;
-mod disk_speed;
 mod erasures;
 mod former_logs;
 mod full_disk;
 mod futures;
 mod health;
 mod high_watermarks;
+mod history;
+mod lost_records;
 mod open;
 mod options;
 mod parallel;
@@ -41,7 +40,6 @@ mod watch;
 mod wipes;
 mod witness;
 mod work;
-mod write_throttle;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -50,23 +48,21 @@ use host::FileLock;
 use host::threads::{JoinHandle, Mutex, RwLock};
 
 pub use close::recover;
-pub(crate) use cold_reads::ColdReads;
 pub(crate) use context::Context;
 pub use erasures::ErasedTopic;
+pub use history::History;
 pub use open::{LOCK_FILE, lock};
 pub use options::LogDirOptions;
 pub use report::RecoveryReport;
-pub(crate) use space_limits::SpaceLimits;
 pub use space_limits::overhead_bytes;
 pub use suspects::ReadCheck;
 pub use truncate::FullTruncation;
 pub use usage::LogDirUsage;
-pub(crate) use write_throttle::WriteThrottle;
 
-use crate::files::{names, partition_metadata};
-use crate::journal::Journal;
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
+use crate::journal::{self, Journal};
 use crate::log::{Log, LogConfig};
-use crate::{StorageError, TopicIdPartition, TopicPartition, journal};
 
 /// An open log directory, locked against other processes.
 ///

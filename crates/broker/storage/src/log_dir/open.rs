@@ -17,19 +17,24 @@ use super::context::Context;
 use super::destager::Destager;
 use super::futures::copied_partition;
 use super::health::Health;
+use super::lost_records::find_lost_records;
 use super::rebuilds::Rebuilds;
 use super::removals::Removals;
 use super::reserve::{self, Reserve};
 use super::segment_writers::{self, LargeWrites, SegmentWriters};
+use super::space_limits::SpaceLimits;
 use super::unopened::{INCOMPLETE, UnopenedLog, incomplete};
 use super::work::Work;
-use super::{ColdReads, LogDir, LogDirOptions, RecoveryReport, SpaceLimits, delete, is_partition, saved};
+use super::{LogDir, LogDirOptions, RecoveryReport, delete, is_partition, saved};
+use crate::cleaner;
+use crate::error::{LostRecords, StorageError};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
-use crate::files::{FileError, clean_shutdown, names, partition_metadata, store_whole};
-use crate::journal::{FoundJournal, Journal, JournalCallbacks, JournalParts, ReadEntry};
-use crate::log::{Log, LogConfig, LogFiles, Replay};
-use crate::lost_records::find_lost_records;
-use crate::{LostRecords, RetentionRules, StorageError, TopicIdPartition, TopicPartition, cleaner, journal};
+use crate::files::{
+    FileError, TopicIdPartition, TopicPartition, clean_shutdown, names, partition_metadata, store_whole,
+};
+use crate::journal::{self, FoundJournal, Journal, JournalCallbacks, JournalParts, ReadEntry};
+use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules};
+use crate::pacing::ColdReads;
 
 /// Interval between progress messages of a long recovery.
 const PROGRESS: Duration = Duration::from_secs(1);

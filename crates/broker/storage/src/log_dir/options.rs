@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::SpaceLimits;
+use super::space_limits::SpaceLimits;
 use crate::journal::JournalLimits;
 use crate::log::LogConfig;
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use host::threads;
 
-use crate::StorageError;
+use crate::error::StorageError;
 
 /// Largest number of threads.
 const THREADS_MAX: usize = 8;

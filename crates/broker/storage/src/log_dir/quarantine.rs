@@ -10,10 +10,10 @@ use protocol::Uuid;
 
 use super::LogDir;
 use super::context::Context;
-use crate::files::{load_whole, names, partition_metadata, store_whole};
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, load_whole, names, partition_metadata, store_whole};
 use crate::log::Log;
 use crate::segment::Segment;
-use crate::{StorageError, TopicIdPartition};
 
 const NOTE: &str = "yeoul.cut";
 const REPLACED: &str = " replaced";

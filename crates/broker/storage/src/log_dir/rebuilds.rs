@@ -9,9 +9,9 @@ use std::time::Duration;
 use host::threads::{Condvar, Mutex, sleep, uptime};
 
 use super::context::Context;
-use crate::TopicPartition;
+use crate::files::TopicPartition;
+use crate::pacing::Throttle;
 use crate::segment::Segment;
-use crate::throttle::Throttle;
 
 /// After a move from Apache Kafka, no index has a checksum. The scans must leave most of the disk to the clients.
 const BYTES_PER_SECOND: f64 = 100e6;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::LogDir;
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::journal::Lsn;
 use crate::log::{Log, RetentionPlan};
 

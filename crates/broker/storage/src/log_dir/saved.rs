@@ -7,7 +7,7 @@ use host::DirEntry;
 
 use super::LogDir;
 use super::delete::{DELETED, STRAY, unique_name};
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::{names, partition_metadata};
 use crate::log::Log;
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use host::threads::{Condvar, Mutex};
 
 use super::context::Context;
-use super::disk_speed::DiskSpeed;
 use crate::journal::{Lsn, Progress, StallDetector};
 use crate::log::Log;
+use crate::pacing::DiskSpeed;
 
 /// Number of threads for each log directory that flush their writes. A disk flushes several files in about the time of one.
 pub(super) const FLUSHING_THREADS: usize = 4;

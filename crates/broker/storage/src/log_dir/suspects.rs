@@ -7,7 +7,7 @@ use host::threads::Mutex;
 use protocol::records::BatchError;
 
 use super::LogDir;
-use crate::TopicPartition;
+use crate::files::TopicPartition;
 use crate::log::{Log, Scan};
 use crate::segment::{BatchChecker, Segment};
 

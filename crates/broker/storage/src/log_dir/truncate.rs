@@ -5,8 +5,9 @@ use std::sync::Arc;
 use super::LogDir;
 use super::context::Context;
 use super::parallel::in_parallel;
-use crate::log::{Log, Truncation};
-use crate::{AppendError, ProducerEntry, StorageError};
+use crate::error::StorageError;
+use crate::files::producer_snapshot::ProducerEntry;
+use crate::log::{AppendError, Log, Truncation};
 
 /// A request to empty a log, and to start it at the tier's end.
 pub struct FullTruncation {

@@ -7,9 +7,8 @@ use protocol::Uuid;
 
 use super::LogDir;
 use super::context::Context;
-use crate::files::{clean_shutdown, names, offset_checkpoint};
-use crate::segment::SegmentError;
-use crate::{StorageError, TopicIdPartition, TopicPartition};
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names, offset_checkpoint};
 
 /// A log with this file lacks acknowledged records, so no start opens it. The file has the batches that the journal held.
 pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
@@ -39,24 +38,6 @@ impl UnopenedLog {
             offset_checkpoint::RECOVERY_POINT => self.recovery_point,
             offset_checkpoint::LOG_START => self.log_start,
             _ => None,
-        }
-    }
-}
-
-impl StorageError {
-    /// Returns whether the files of a single log are damaged, and not the disk or the process.
-    pub(super) fn concerns_one_log(&self) -> bool {
-        use io::ErrorKind::{InvalidInput, IsADirectory, NotADirectory, NotFound, PermissionDenied, UnexpectedEof};
-        match self.disk_error() {
-            Some(error) => matches!(
-                error.kind(),
-                InvalidInput | IsADirectory | NotADirectory | NotFound | PermissionDenied | UnexpectedEof
-            ),
-            None => match self {
-                StorageError::File(_) => true,
-                StorageError::Segment(error) => !matches!(**error, SegmentError::Io { .. }),
-                _ => false,
-            },
         }
     }
 }

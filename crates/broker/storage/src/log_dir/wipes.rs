@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::LogDir;
-use crate::StorageError;
+use crate::error::StorageError;
 
 /// The deletions of this time share a wipe.
 const DELAY: Duration = Duration::from_secs(2);

@@ -1,7 +1,8 @@
 //! The log directory of a witness. Its logs lack their history, so their first segments do not show where they start.
 
-use super::{Context, LogDir, overhead_bytes};
-use crate::StorageError;
+use super::context::Context;
+use super::{LogDir, overhead_bytes};
+use crate::error::StorageError;
 use crate::files::set_marker;
 
 /// An empty file that marks the directory.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use host::threads::{Condvar, Mutex, Sender, channel, uptime};
 
 use super::wipes::WipeSchedule;
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::log::Log;
 
 /// Receives the result of a checkpoint.

@@ -47,12 +47,11 @@ pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};
 
-use crate::TopicIdPartition;
 use crate::files::index_checksum::LastBatch;
 use crate::files::offset_index::OffsetEntry;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::files::time_index::TimeEntry;
-use crate::files::{PartitionFingerprint, load_whole, names, remove_if_there};
+use crate::files::{PartitionFingerprint, TopicIdPartition, load_whole, names, remove_if_there};
 use aborted::TransactionIndex;
 use index::SparseIndex;
 use ranges::Ranges;

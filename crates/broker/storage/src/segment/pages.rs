@@ -9,7 +9,7 @@ use host::File;
 
 use super::ranges::Ranges;
 use super::{Segment, SegmentError, State};
-use crate::log_dir::ColdReads;
+use crate::pacing::ColdReads;
 
 /// The kernel evicts only whole folios, which have up to this size.
 const FOLIO_BYTES_MAX: u64 = 2 << 20;

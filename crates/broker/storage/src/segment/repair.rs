@@ -5,7 +5,7 @@ use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 use super::SegmentError;
 use super::neighbors::Neighbors;
 use super::scan::Verified;
-use crate::flipped_bit::{FlippedBit, flipped_bit};
+use crate::files::flipped_bit::{FlippedBit, flipped_bit};
 
 /// Header bytes that the checksum does not cover but that determine the end of the batch: length and format.
 const UNCOVERED: [usize; 5] = [8, 9, 10, 11, 16];

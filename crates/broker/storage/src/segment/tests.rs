@@ -8,7 +8,7 @@ use protocol::records::{BatchBuilder, Batches};
 use tempfile::TempDir;
 
 use super::*;
-use crate::AbortedTransaction;
+use crate::files::transaction_index::AbortedTransaction;
 use crate::files::{offset_index, time_index};
 
 const INTERVAL: u32 = 4096;

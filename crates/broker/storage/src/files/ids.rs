@@ -51,7 +51,7 @@ impl TopicIdPartition {
 
     /// Returns the name of the partition's directory.
     pub fn dir_name(&self) -> String {
-        crate::files::names::of_partition(&self.topic, self.partition)
+        super::names::of_partition(&self.topic, self.partition)
     }
 }
 

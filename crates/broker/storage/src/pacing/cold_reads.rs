@@ -51,7 +51,7 @@ impl ColdReads {
     }
 
     /// Records a journal write.
-    pub(super) fn note(&self, bytes: u64, took: Duration) {
+    pub(crate) fn note(&self, bytes: u64, took: Duration) {
         self.throttle.lock().note(self.clock.monotonic(), bytes, took);
     }
 }

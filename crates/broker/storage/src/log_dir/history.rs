@@ -8,11 +8,11 @@ use std::sync::Arc;
 use host::Disk;
 use protocol::records::{BatchHeader, read_end_txn};
 
+use crate::error::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
-use crate::files::{names, offset_checkpoint};
+use crate::files::{TopicIdPartition, names, offset_checkpoint};
 use crate::producers::Producers;
 use crate::segment::{PartitionDir, Segment};
-use crate::{StorageError, TopicIdPartition};
 
 /// Kafka's default of `index.interval.bytes`.
 const INDEX_INTERVAL_BYTES: u32 = 4096;
