@@ -26,7 +26,7 @@
 //! 4. The destage thread copies batches from the tail to their segment if only the journal has them. Only a start reads the journal.
 //! 5. A [checkpoint](LogDir::checkpoint) flushes the segments, stores the [recovery points](Log::recovery_point), and frees the journal.
 //!    After a crash, [`LogDir::open`] verifies the batches above the recovery points, and replays the journal.
-//! 6. A flushed batch leaves the tail when the directory has received `yeoul.tail.bytes.max` newer bytes (`log_dir::budget`). A checkpoint
+//! 6. A flushed batch leaves the tail when the directory has received `yeoul.tail.bytes.max` newer bytes (`context::budget`). A checkpoint
 //!    always evicts the batches of followers without consumers, and those of quiet logs if there are hundreds. The pages of the segment
 //!    stay in the page cache until the kernel needs the memory.
 //!
@@ -90,6 +90,7 @@ pub mod producers;
 pub mod segment;
 
 mod cleaner;
+mod context;
 mod error;
 mod journal;
 mod log;
@@ -97,6 +98,7 @@ mod log_dir;
 mod pacing;
 
 pub use cleaner::{Cleaned, Cleaner, CleanerSettings, CompactionRules, UnreadableBatches};
+pub use context::{ErasedTopic, ReadCheck, overhead_bytes};
 pub use error::{LostOffsets, LostRecords, StorageError};
 pub use files::producer_snapshot::ProducerEntry;
 pub use files::transaction_index::AbortedTransaction;
@@ -109,8 +111,7 @@ pub use log::{
     SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
 };
 pub use log_dir::{
-    ErasedTopic, FullTruncation, History, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, ReadCheck, RecoveryReport,
-    lock, overhead_bytes, recover,
+    FullTruncation, History, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,
 };
 pub use pacing::Throttle;
 pub use producers::Origin;

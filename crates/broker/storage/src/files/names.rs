@@ -32,6 +32,8 @@ pub const SWAP: &str = ".swap";
 pub const TEMPORARY: &str = ".tmp";
 /// Additional suffix of a file that will be removed.
 pub const DELETED: &str = ".deleted";
+/// Suffix of a partition directory that will be removed.
+pub(crate) const DELETED_DIR: &str = "-delete";
 /// Suffix of an empty file: a check has found damage in the segment, so the next start checks it again. Apache Kafka ignores it.
 pub const DAMAGED: &str = ".damaged";
 /// Suffix of a file with batches that recovery could not keep in the log. Apache Kafka ignores it.
@@ -79,6 +81,11 @@ pub fn partition_in(name: &str) -> Option<(&str, i32)> {
 
 fn all_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Returns whether a directory belongs to a deleted log.
+pub(crate) fn is_deleted_dir(name: &str) -> bool {
+    name.ends_with(DELETED_DIR)
 }
 
 #[cfg(test)]

@@ -3,52 +3,78 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use host::sim::{ManualClock, SeededRandom, SimDisk};
-use host::{Disk, Host, OpenMode};
+use host::{Disk, OpenMode, threads};
 use protocol::Uuid;
 use protocol::compression::Compression;
 use protocol::records::BatchBuilder;
 
 use super::file::RING_START;
 use super::frame::{FrameHeader, HEADER_BYTES};
-use super::{FoundJournal, Journal, JournalCallbacks, JournalLimits, Recovered};
+use super::{Entry, EntryKind, FoundJournal, Journal, JournalCallbacks, JournalLimits, JournalParts, Owner, Recovered};
 use crate::files::TopicIdPartition;
-use crate::log::{AppendInfo, LogConfig};
-use crate::log_dir::{LogDir, LogDirOptions};
-use crate::producers::Origin;
 
 const DIR: &str = "/data";
 const RING: &str = "/data/yeoul.journal/ring";
+const RING_BYTES: u64 = 64 * 1024;
 
-fn batch(number: u8, value_bytes: usize) -> Bytes {
-    let value = vec![number; value_bytes];
-    BatchBuilder::new(0, Compression::None).append(1, None, Some(&value), &[]).build()
+/// A log whose records are only in the journal.
+struct UnflushedLog(TopicIdPartition);
+
+impl Owner for UnflushedLog {
+    fn id(&self) -> &TopicIdPartition {
+        &self.0
+    }
+
+    fn has_flushed(&self, _: i64) -> bool {
+        false
+    }
+
+    fn advance(self: Arc<Self>, _: i64, _: usize) {}
+
+    fn start_at(self: Arc<Self>, _: i64) {}
+
+    fn fail(self: Arc<Self>) {}
+
+    fn has_failed(&self) -> bool {
+        false
+    }
 }
 
-/// Creates a journal with one frame for each batch. None of the frames is released.
+/// Returns the append of one record. Two partitions take turns.
+fn append(number: u8, value_bytes: usize) -> Entry {
+    let id = TopicIdPartition::new("topic", Uuid([7; 16]), i32::from(number % 2));
+    let offset = i64::from(number / 2);
+    let value = vec![number; value_bytes];
+    let records = BatchBuilder::new(offset, Compression::None).append(1, None, Some(&value), &[]).build();
+    let owner = Arc::new(UnflushedLog(id));
+    Entry { kind: EntryKind::Append, owner, offset, end_offset: offset + 1, leader_epoch: 3, records }
+}
+
+fn no_callbacks() -> JournalCallbacks {
+    JournalCallbacks {
+        needs_wipe: Box::new(|| {}),
+        needs_space: Box::new(|| {}),
+        written: Box::new(|_, _| {}),
+        announced: Box::new(|| {}),
+    }
+}
+
+/// Creates a journal with one write for each batch. None of the frames is released.
 fn journal(value_bytes: &[usize]) -> SimDisk {
     let disk = SimDisk::new();
-    let host = Host {
-        disk: Arc::new(disk.process()),
-        clock: Arc::new(ManualClock::new(1)),
-        random: Arc::new(SeededRandom::new(1)),
-    };
-    let options = LogDirOptions { journal_bytes_min: 64 * 1024, ..LogDirOptions::default() };
-    let (dir, _) = LogDir::open(host, Path::new(DIR), options).unwrap();
-    let _held = disk.hold_writes(".log");
-    let logs = [0, 1].map(|partition| {
-        let id = TopicIdPartition::new("topic", Uuid([7; 16]), partition);
-        let log = dir.create_log(&id, LogConfig::default()).unwrap();
-        log.become_leader(3).unwrap();
-        log
-    });
-    let info = AppendInfo { leader_epoch: 3, now_ms: 1, origin: Origin::Client };
-    for (number, value_bytes) in value_bytes.iter().enumerate() {
-        let appended = logs[number % 2].append(batch(number as u8, *value_bytes), info).unwrap();
-        appended.pending.wait().unwrap();
+    disk.create_dir_all(Path::new(DIR)).unwrap();
+    let limits = JournalLimits { ring_bytes_min: RING_BYTES, ring_bytes_max: RING_BYTES, queue_bytes_max: 1 << 20 };
+    let parts = JournalParts::format(&disk, Path::new(DIR), &SeededRandom::new(1), &limits).unwrap();
+    let journal = Arc::new(Journal::new(parts, limits, no_callbacks()));
+    let running = journal.clone();
+    let writer = threads::spawn("yeoul-journal", move || running.run(&ManualClock::new(1))).unwrap();
+    for (number, value_bytes) in (0..).zip(value_bytes) {
+        let lsn = journal.submit(append(number, *value_bytes)).unwrap();
+        journal.wait_durable(lsn).unwrap();
     }
-    disk.kill();
+    journal.stop(false);
+    writer.join().unwrap();
     disk
 }
 
@@ -152,13 +178,7 @@ fn a_superblock_that_was_lost_is_stored_again_with_the_start_of_an_entry() {
         let found = FoundJournal::read(&disk, Path::new(DIR)).unwrap().expect("there is a journal");
         assert_eq!((&found.recovered.entries[..], &found.recovered.gaps[..]), (&whole[1..], &[][..]));
         let parts = found.open(&disk, Path::new(DIR)).unwrap();
-        let callbacks = JournalCallbacks {
-            needs_wipe: Box::new(|| ()),
-            needs_space: Box::new(|| {}),
-            written: Box::new(|_, _| {}),
-            announced: Box::new(|| {}),
-        };
         let limits = JournalLimits { ring_bytes_min: 0, ring_bytes_max: 0, queue_bytes_max: 0 };
-        Journal::new(parts, limits, callbacks).upgrade().unwrap();
+        Journal::new(parts, limits, no_callbacks()).upgrade().unwrap();
     }
 }

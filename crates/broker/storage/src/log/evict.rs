@@ -25,7 +25,7 @@ impl Log {
     pub(crate) fn evict_unneeded(&self, is_one_of_many: bool) {
         self.evict_outside_window();
         if self.is_metadata_log() {
-            let kept_bytes = METADATA_TAIL_BYTES.min(self.context.options.tail_bytes_max / 4);
+            let kept_bytes = METADATA_TAIL_BYTES.min(self.context.budget.bytes_max() / 4);
             let start = self.tail.read().start_of_newest(kept_bytes);
             self.evict_below(start);
         } else if self.is_follower() && !self.has_consumers() {

@@ -26,6 +26,7 @@ mod history;
 mod late_retry;
 mod leadership;
 mod lookup;
+mod member;
 mod metadata_damage;
 mod offsets;
 mod open;
@@ -81,13 +82,13 @@ pub(crate) use replay::{Conflict, Replay};
 pub use request::{AppendInfo, Appended, LogSlice, OffsetSpec, ReadLimit, ReadRequest, SliceData, TimestampOffset};
 pub(crate) use retention::RetentionPlan;
 pub use retention_rules::{DeletionRefusal, RetentionRules};
-pub(crate) use truncate::Truncation;
+pub(crate) use truncate::finish_truncations;
 pub use watch::Watch;
 
+use crate::context::Context;
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::journal::{Lsn, Owner};
-use crate::log_dir::Context;
 use crate::producers::{Origin, Producers};
 use crate::segment::PartitionDir;
 use crate::{StorageError, TopicIdPartition};
@@ -131,7 +132,7 @@ const DESTAGE_BYTES: usize = 1024 * 1024;
 pub struct Log {
     id: TopicIdPartition,
     partition_dir: Arc<PartitionDir>,
-    context: Arc<Context>,
+    context: Arc<Context<Log>>,
     config: ArcSwap<LogConfig>,
     tier: TierBounds,
 

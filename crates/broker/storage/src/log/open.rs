@@ -27,10 +27,10 @@ use super::tiered::TierBounds;
 use super::unflushed::unflushed_ends;
 use super::watch::Watchers;
 use super::{Log, LogConfig, Writer};
+use crate::context::Context;
 use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::{FileError, names};
 use crate::journal::Lsn;
-use crate::log_dir::Context;
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
 use crate::{StorageError, TopicIdPartition};
@@ -370,7 +370,7 @@ impl Opener<'_> {
 impl Log {
     /// Creates an empty log that starts at `start_offset`. Its directory must exist.
     pub(crate) fn create(
-        context: Arc<Context>,
+        context: Arc<Context<Log>>,
         id: TopicIdPartition,
         dir: PathBuf,
         config: LogConfig,
@@ -411,7 +411,7 @@ impl Log {
 
     /// Opens the log in a directory, and replays its journal entries.
     pub(crate) fn open(
-        context: Arc<Context>,
+        context: Arc<Context<Log>>,
         config: LogConfig,
         mut files: LogFiles,
     ) -> Result<(Arc<Log>, LogRecovery), StorageError> {
@@ -475,7 +475,7 @@ impl Log {
     }
 
     fn assemble(
-        context: Arc<Context>,
+        context: Arc<Context<Log>>,
         id: TopicIdPartition,
         partition_dir: Arc<PartitionDir>,
         config: LogConfig,

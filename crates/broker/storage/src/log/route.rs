@@ -123,7 +123,8 @@ impl Log {
             return self.submit_to_journal(writer, append);
         }
         if self.backlog.segment_write.enter() {
-            self.context.write_to_segment(self.clone());
+            let acks_from_memory = self.config().ack_from_memory;
+            self.context.write_to_segment(self.clone(), acks_from_memory);
         }
     }
 

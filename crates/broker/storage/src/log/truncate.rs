@@ -11,6 +11,7 @@ use super::flush::{sync_segment, trim};
 use super::leadership::Role;
 use super::roll::ActiveFacts;
 use super::{Log, PendingAppend, Writer};
+use crate::context::{Context, in_parallel};
 use crate::files::{names, remove_if_there};
 use crate::journal::{Entry, EntryKind, Lsn};
 use crate::segment::{Segment, SegmentError};
@@ -154,13 +155,13 @@ impl Log {
     ///   truncation succeeds. If a damaged batch hides the new end or its producer state, the log stays unchanged, so that a repair can run.
     pub fn truncate(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
         let begun = self.begin_truncation(offset, Some(leader_epoch))?;
-        Ok(self.context.finish_truncations(vec![begun])?)
+        Ok(finish_truncations(&self.context, vec![begun])?)
     }
 
     /// Truncates the log in any role.
     pub(super) fn truncate_copy(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         let begun = self.begin_truncation(offset, None)?;
-        Ok(self.context.finish_truncations(vec![begun])?)
+        Ok(finish_truncations(&self.context, vec![begun])?)
     }
 
     /// Completes a truncation that a move or a full disk has interrupted, for a shutdown. A copy of the log can keep the removed
@@ -176,7 +177,7 @@ impl Log {
     /// Truncates the log fully, in any role.
     pub(super) fn truncate_copy_fully(self: &Arc<Self>, offset: i64) -> Result<(), AppendError> {
         let begun = self.begin(&mut self.writer.lock(), offset, true)?;
-        Ok(self.context.finish_truncations(vec![begun])?)
+        Ok(finish_truncations(&self.context, vec![begun])?)
     }
 
     /// Removes all records of a follower. The log then starts and ends at `offset`, and so does the high watermark. A follower needs this if the
@@ -186,7 +187,7 @@ impl Log {
     /// # Errors
     /// Those of [`truncate`](Log::truncate). Also `Invalid` if the offset is so large that later offsets could overflow.
     pub fn truncate_fully_and_start_at(self: &Arc<Self>, offset: i64, leader_epoch: i32) -> Result<(), AppendError> {
-        Ok(self.context.finish_truncations(vec![self.begin_full_truncation(offset, leader_epoch)?])?)
+        Ok(finish_truncations(&self.context, vec![self.begin_full_truncation(offset, leader_epoch)?])?)
     }
 
     pub(crate) fn begin_full_truncation(
@@ -462,4 +463,29 @@ impl Log {
         }
         Ok(())
     }
+}
+
+/// Completes truncations that have begun.
+pub(crate) fn finish_truncations(context: &Context<Log>, truncations: Vec<Truncation>) -> Result<(), StorageError> {
+    execute(context, truncations).inspect_err(|error| context.handle_disk_error(error))
+}
+
+fn execute(context: &Context<Log>, mut truncations: Vec<Truncation>) -> Result<(), StorageError> {
+    // Continue after an error, because only the first attempt can release a damaged log for its repair.
+    let prepared = Vec::from_iter(truncations.iter_mut().map(Truncation::prepare));
+    prepared.into_iter().collect::<Result<(), _>>()?;
+    truncations.retain(Truncation::removes_records);
+    if truncations.is_empty() {
+        return Ok(());
+    }
+    context.lower_cleaned_offsets(truncations.iter().map(|it| (it.log_id(), it.kept_end())))?;
+    let last = context.journal.submit_all(truncations.iter().flat_map(Truncation::entries))?;
+    // Wait without a lock of the logs: the journal may be waiting for a checkpoint, which needs them.
+    context.journal.wait_durable(last)?;
+    in_parallel(&truncations, || |truncation: &Truncation| truncation.apply(last))?;
+    // A start after a crash would trust new records below an old recovery point without verifying them.
+    context.store_recovery_points()?;
+    context.lower_high_watermarks()?;
+    truncations.iter().for_each(Truncation::finish);
+    Ok(())
 }

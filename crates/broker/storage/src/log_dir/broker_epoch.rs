@@ -9,7 +9,7 @@ use host::Disk;
 use protocol::Uuid;
 
 use super::LogDir;
-use super::open::Offsets;
+use crate::context::Offsets;
 use crate::error::StorageError;
 use crate::files::{FileError, clean_shutdown, load_whole, names, remove_if_there, store_whole};
 

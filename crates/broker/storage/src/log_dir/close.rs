@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use host::Host;
 
-use super::parallel::in_parallel;
+use super::checkpoint::checkpoint;
+use super::full_disk::free_space;
 use super::{LogDir, LogDirOptions, RecoveryReport};
+use crate::context::in_parallel;
 use crate::error::StorageError;
 use crate::files::clean_shutdown;
 use crate::journal;
@@ -39,7 +41,7 @@ impl LogDir {
         }
         self.context.reserve.release(&*self.context.host.disk);
         self.finish_all(&logs)?;
-        self.context.checkpoint(&mut WriteThrottle::default())?;
+        checkpoint(&self.context, &mut WriteThrottle::default())?;
         self.context.store_high_watermarks()?;
         let disk = &*self.context.host.disk;
         // Keep this order: a start recovers the logs while a journal exists.
@@ -59,7 +61,7 @@ impl LogDir {
     /// Flushes all logs. On a full disk, it first removes deleted files and expired segments, and retries once.
     fn finish_all(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
         match self.finish_logs(logs) {
-            Err(error) if error.is_disk_full() && self.context.free_space() => self.finish_logs(logs),
+            Err(error) if error.is_disk_full() && free_space(&self.context, &self.quarantine) => self.finish_logs(logs),
             finished => finished,
         }
     }

@@ -21,8 +21,6 @@ use crate::log::Log;
 
 /// The longest directory name in bytes.
 const NAME_BYTES_MAX: usize = 255;
-/// Suffix of a directory that will be removed.
-pub(super) const DELETED: &str = "-delete";
 /// Suffix of the note of a deletion. Apache Kafka takes it for a deleted log.
 const NOTE: &str = "-pending-delete";
 /// Suffix of a stray partition directory. The broker removes it only if it has [quarantined records](super::quarantine).
@@ -224,7 +222,7 @@ impl LogDir {
 
     /// Renames a directory and schedules its removal.
     pub(super) fn rename_and_remove(&self, dir: &Path, delay: Duration) -> Result<(), StorageError> {
-        let target = self.rename(dir, DELETED)?;
+        let target = self.rename(dir, names::DELETED_DIR)?;
         self.context.work.name_added();
         self.context.remove_after(vec![target], delay);
         Ok(())
@@ -254,15 +252,10 @@ pub(super) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf 
 
 /// Returns the partition number if a directory is named after this topic, with or without a [unique](unique_name) ending.
 pub(super) fn partition_of(topic: &str, name: &str) -> Option<i32> {
-    let is_unique = is_deleted(name) || is_stray(name) || copied_partition(name).is_some();
+    let is_unique = names::is_deleted_dir(name) || is_stray(name) || copied_partition(name).is_some();
     let (named, number) = names::partition_in(if is_unique { name.rsplit_once('.')?.0 } else { name })?;
     let may_be_truncated = is_unique && name.len() == NAME_BYTES_MAX;
     (named == topic || (may_be_truncated && topic.starts_with(named))).then_some(number)
-}
-
-/// Returns whether the directory belongs to a deleted log.
-pub(super) fn is_deleted(name: &str) -> bool {
-    name.ends_with(DELETED)
 }
 
 /// Returns the partition of the note of a deletion.
@@ -289,10 +282,10 @@ mod tests {
     fn the_directory_name_of_a_deleted_log_is_not_too_long() {
         let name = |topic: &str| {
             let dir = Path::new("/data").join(format!("{topic}-11"));
-            unique_name(&dir, &[0xab; 16], DELETED).file_name().unwrap().to_str().unwrap().to_owned()
+            unique_name(&dir, &[0xab; 16], names::DELETED_DIR).file_name().unwrap().to_str().unwrap().to_owned()
         };
         assert_eq!(name("a-b"), "a-b-11.abababababababababababababababab-delete");
-        assert!(is_deleted(&name("a-b")));
+        assert!(names::is_deleted_dir(&name("a-b")));
         let long = name(&"x".repeat(249));
         assert_eq!(long.len(), 255);
         assert!(long.contains("x-11."));

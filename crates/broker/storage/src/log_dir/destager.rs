@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use host::threads::uptime;
 
-use super::context::Context;
-use super::work::{CheckpointWaiter, Todo};
+use super::checkpoint::checkpoint;
+use super::full_disk::free_space;
+use super::quarantine::Quarantine;
+use super::{LogDir, LogDirOptions};
+use crate::context::{CheckpointWaiter, Context, Todo};
 use crate::error::StorageError;
 use crate::journal;
 use crate::log::Log;
@@ -18,18 +21,16 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A checkpoint takes a flush for each log, and the journal must hold the appends of that time.
 const JOURNAL_BYTES_PER_LOG: u64 = 12 * 1024;
 
-impl Context {
-    /// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped gains no space.
-    pub(super) fn request_journal_for_logs(&self) {
-        if self.needs_journal_for_logs() {
-            self.work.has_many_logs();
-        }
+/// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped gains no space.
+pub(super) fn request_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) {
+    if needs_journal_for_logs(context, options) {
+        context.work.has_many_logs();
     }
+}
 
-    fn needs_journal_for_logs(&self) -> bool {
-        let wanted = self.logs.read().len() as u64 * JOURNAL_BYTES_PER_LOG;
-        self.journal.ring_usage().1 < wanted.min(self.options.journal_bytes_max)
-    }
+fn needs_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) -> bool {
+    let wanted = context.logs.read().len() as u64 * JOURNAL_BYTES_PER_LOG;
+    context.journal.ring_usage().1 < wanted.min(options.journal_bytes_max)
 }
 
 /// The work of one iteration.
@@ -48,7 +49,7 @@ struct Turn {
 }
 
 impl Turn {
-    fn take(todo: &mut Todo) -> Turn {
+    fn take(todo: &mut Todo<Log>) -> Turn {
         todo.disk_may_have_space = false;
         let turn = Turn {
             ready: todo.ready.drain(..).collect(),
@@ -69,7 +70,9 @@ impl Turn {
 
 /// State of the destage thread.
 pub(super) struct Destager {
-    context: Arc<Context>,
+    context: Arc<Context<Log>>,
+    options: LogDirOptions,
+    quarantine: Arc<Quarantine>,
     throttle: WriteThrottle,
     /// Time of the last checkpoint, by the monotonic clock.
     checkpointed: Duration,
@@ -81,10 +84,12 @@ pub(super) struct Destager {
 }
 
 impl Destager {
-    pub(super) fn new(context: Arc<Context>) -> Destager {
-        let checkpointed = context.host.clock.monotonic();
+    pub(super) fn new(dir: &LogDir) -> Destager {
+        let checkpointed = dir.context.host.clock.monotonic();
         Destager {
-            context,
+            context: dir.context.clone(),
+            options: dir.options.clone(),
+            quarantine: dir.quarantine.clone(),
             throttle: WriteThrottle::default(),
             checkpointed,
             failing: false,
@@ -95,12 +100,12 @@ impl Destager {
 
     /// Runs the thread until the directory is closed or goes offline.
     pub(super) fn run(mut self) {
-        self.context.request_journal_for_logs();
+        request_journal_for_logs(&self.context, &self.options);
         while self.context.health.failure().is_none() {
             let turn = if self.failing {
                 self.context.work.pause(RETRY, Turn::take)
             } else {
-                self.context.work.wait(self.context.options.checkpoint_interval, Turn::take)
+                self.context.work.wait(self.options.checkpoint_interval, Turn::take)
             };
             if turn.stopping || self.context.health.failure().is_some() {
                 return;
@@ -138,7 +143,7 @@ impl Destager {
         loop {
             let done = work(&mut self.throttle);
             let is_full = done.as_ref().is_err_and(StorageError::is_disk_full);
-            if !is_full || !self.context.free_space() {
+            if !is_full || !free_space(&self.context, &self.quarantine) {
                 return done;
             }
         }
@@ -146,7 +151,7 @@ impl Destager {
 
     fn must_checkpoint(&self, turn: &Turn) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
-        let options = &self.context.options;
+        let options = &self.options;
         let old = || {
             let age = self.context.host.clock.monotonic().saturating_sub(self.checkpointed);
             turn.dirty && (turn.idle || age >= options.checkpoint_interval)
@@ -169,7 +174,7 @@ impl Destager {
         // Check this first: if the journal fails during the checkpoint, batches can become durable that the checkpoint does not include.
         let has_failed = self.context.journal.failure().is_some();
         let context = self.context.clone();
-        let done = self.reset_broken().and_then(|()| self.retry_if_full(|throttle| context.checkpoint(throttle)));
+        let done = self.reset_broken().and_then(|()| self.retry_if_full(|throttle| checkpoint(&context, throttle)));
         let done = if has_failed { done.and_then(|()| self.resume()) } else { done };
         let done = if self.must_wipe { done.and_then(|()| self.context.journal.begin_wipe()) } else { done };
         if done.is_ok() {
@@ -195,9 +200,9 @@ impl Destager {
     /// Returns whether the journal should grow, because it is more than half full.
     fn is_ring_crowded(&self) -> bool {
         let (used, capacity) = self.context.journal.ring_usage();
-        let wanted = self.context.options.checkpoint_bytes.saturating_mul(2);
+        let wanted = self.options.checkpoint_bytes.saturating_mul(2);
         let is_crowded = used > capacity / 2 && (capacity < wanted || used >= capacity / 4 * 3);
-        is_crowded && capacity < self.context.options.journal_backlog_bytes_max
+        is_crowded && capacity < self.options.journal_backlog_bytes_max
     }
 
     /// Returns whether the disk has enough space for a larger journal. This check does not apply when an entry needs a larger journal.
@@ -209,9 +214,9 @@ impl Destager {
 
     /// Takes a single step, so that the other work of the thread continues.
     fn grow_for_logs(&mut self) {
-        if !self.growth_failed && self.context.needs_journal_for_logs() && self.may_grow() {
+        if !self.growth_failed && needs_journal_for_logs(&self.context, &self.options) && self.may_grow() {
             self.grow();
-            self.context.request_journal_for_logs();
+            request_journal_for_logs(&self.context, &self.options);
         }
     }
 

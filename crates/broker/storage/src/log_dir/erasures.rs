@@ -2,36 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol::Uuid;
 use protocol::records::ErasedRecords;
 
 use super::LogDir;
+use crate::context::ErasedTopic;
 use crate::log::ErasureError;
-
-/// The erased records of a topic. All log directories of a broker share it.
-#[derive(Debug)]
-pub struct ErasedTopic {
-    pub(crate) partitions: BTreeMap<i32, ErasedRecords>,
-    may_be_stored: AtomicBool,
-}
-
-impl ErasedTopic {
-    /// Takes the records by partition. Reads hide them, and no log stores a new copy.
-    pub fn new(partitions: BTreeMap<i32, ErasedRecords>) -> Arc<ErasedTopic> {
-        Arc::new(ErasedTopic { partitions, may_be_stored: AtomicBool::new(true) })
-    }
-
-    /// Lets reads skip the filter. Call it after [`LogDir::erase_in_logs`] has succeeded for all these records in all directories.
-    pub fn note_removed(&self) {
-        self.may_be_stored.store(false, Ordering::Release);
-    }
-
-    pub(crate) fn may_be_stored(&self) -> bool {
-        self.may_be_stored.load(Ordering::Acquire)
-    }
-}
 
 impl LogDir {
     /// Replaces the erased records, by topic id. They apply to all later reads and copies, also in logs that do not exist yet.

@@ -40,7 +40,7 @@ impl LogDir {
         let (mut strays, mut outcome) = (Vec::new(), Ok(()));
         for found in self.topic_dirs(topic)? {
             let dir = self.path().join(&found.name);
-            let done = match delete::is_deleted(&found.name) {
+            let done = match names::is_deleted_dir(&found.name) {
                 true => self.remove_deleted(&dir, delete::is_note(&found.name)),
                 false => self.may_have_id(&dir, topic_id).and_then(|is_of_topic| {
                     strays.extend(delete::is_stray(&found.name).then(|| dir.clone()));
@@ -73,7 +73,7 @@ impl LogDir {
             Some(TopicDir { is_open: open.contains(&*self.path().join(&name)), name, partition })
         };
         let mut dirs: Vec<_> = entries.into_iter().filter_map(of_topic).collect();
-        dirs.sort_by_key(|dir| (!delete::is_deleted(&dir.name), dir.name.clone()));
+        dirs.sort_by_key(|dir| (!names::is_deleted_dir(&dir.name), dir.name.clone()));
         Ok(dirs)
     }
 

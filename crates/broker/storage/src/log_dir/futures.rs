@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LogDir;
-use super::delete::{DELETED, unique_name};
+use super::delete::unique_name;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, TopicPartition, partition_metadata};
+use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
 
 /// Suffix of the directory of a copy.
@@ -68,7 +68,7 @@ impl LogDir {
         bits: &[u8; 16],
         id: &TopicIdPartition,
     ) -> Result<PathBuf, StorageError> {
-        let unfinished = unique_name(dir, bits, DELETED);
+        let unfinished = unique_name(dir, bits, names::DELETED_DIR);
         self.make_dir(&unfinished, id)?;
         let disk = &*self.context.host.disk;
         partition_metadata::store(disk, &unfinished.join(partition_metadata::NAME), id.topic_id)?;

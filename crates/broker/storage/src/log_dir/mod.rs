@@ -2,13 +2,10 @@
 //!
 //! The [introduction](crate#threads) of the crate lists the threads.
 
-mod announcer;
 mod broker_epoch;
-mod budget;
 mod checkpoint;
 mod cleaned_offsets;
 mod close;
-mod context;
 mod delete;
 mod destager;
 mod erasures;
@@ -18,20 +15,16 @@ mod futures;
 mod health;
 mod high_watermarks;
 mod history;
+mod listener;
 mod lost_records;
 mod open;
 mod options;
-mod parallel;
 mod quarantine;
 mod rebuilds;
-mod removals;
 mod report;
-mod reserve;
 mod retention;
 mod salvage;
 mod saved;
-mod segment_writers;
-mod space_limits;
 mod suspects;
 mod truncate;
 mod unopened;
@@ -39,7 +32,6 @@ mod usage;
 mod watch;
 mod wipes;
 mod witness;
-mod work;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -48,29 +40,32 @@ use host::FileLock;
 use host::threads::{JoinHandle, Mutex, RwLock};
 
 pub use close::recover;
-pub(crate) use context::Context;
-pub use erasures::ErasedTopic;
 pub use history::History;
 pub use open::{LOCK_FILE, lock};
 pub use options::LogDirOptions;
 pub use report::RecoveryReport;
-pub use space_limits::overhead_bytes;
-pub use suspects::ReadCheck;
 pub use truncate::FullTruncation;
 pub use usage::LogDirUsage;
 
+use crate::context::Context;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
 use crate::journal::{self, Journal};
 use crate::log::{Log, LogConfig};
+use broker_epoch::BrokerEpoch;
+use delete::UnfinishedDeletions;
+use destager::request_journal_for_logs;
+use quarantine::Quarantine;
 
 /// An open log directory, locked against other processes.
 ///
 /// Dropping it has the effect of a crash: records that are not on disk are lost. Use [`close`](LogDir::close) for a clean shutdown.
 pub struct LogDir {
-    context: Arc<Context>,
+    context: Arc<Context<Log>>,
+    options: LogDirOptions,
+    quarantine: Arc<Quarantine>,
     threads: Mutex<Vec<JoinHandle<()>>>,
-    broker_epoch: Mutex<broker_epoch::BrokerEpoch>,
+    broker_epoch: Mutex<BrokerEpoch>,
     /// Held while a copy is created or deleted: a client can repeat its request, and two threads can delete the same copy.
     creating_copy: Mutex<()>,
     /// Shared while a stray directory is filled, so that an erasure can wait for it.
@@ -78,7 +73,7 @@ pub struct LogDir {
     /// Held during an erasure in former logs: two rewrites of a file would undo each other.
     erasing_former_logs: Mutex<()>,
     /// Held while logs are created or deleted.
-    deletions: Mutex<delete::UnfinishedDeletions>,
+    deletions: Mutex<UnfinishedDeletions>,
     ignores_case: bool,
     /// Released after everything else is closed.
     lock: Mutex<Option<Box<dyn FileLock>>>,
@@ -153,7 +148,7 @@ impl LogDir {
         let log = Log::create(self.context.clone(), id.clone(), dir, config, 0);
         self.context.logs.write().insert(partition, log.clone());
         drop(deletions);
-        self.context.request_journal_for_logs();
+        request_journal_for_logs(&self.context, &self.options);
         Ok(log)
     }
 

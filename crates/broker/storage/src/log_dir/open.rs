@@ -3,38 +3,30 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use host::threads::{self, Mutex, RwLock};
 use host::{DirEntry, Disk, FileLock, HashMap, HashSet, Host};
 use protocol::Uuid;
 
-use super::announcer::Announcer;
 use super::broker_epoch::{self, BrokerEpoch};
-use super::budget::Budget;
-use super::context::Context;
 use super::destager::Destager;
 use super::futures::copied_partition;
-use super::health::Health;
 use super::lost_records::find_lost_records;
-use super::rebuilds::Rebuilds;
-use super::removals::Removals;
-use super::reserve::{self, Reserve};
-use super::segment_writers::{self, LargeWrites, SegmentWriters};
-use super::space_limits::SpaceLimits;
-use super::unopened::{INCOMPLETE, UnopenedLog, incomplete};
-use super::work::Work;
+use super::quarantine::Quarantine;
+use super::rebuilds::rebuild_indexes;
+use super::unopened::{INCOMPLETE, incomplete};
 use super::{LogDir, LogDirOptions, RecoveryReport, delete, is_partition, saved};
 use crate::cleaner;
+use crate::context::{Context, FLUSHING_THREADS, MEMORY_THREADS, Offsets, SpaceLimits, UnopenedLog};
 use crate::error::{LostRecords, StorageError};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
 use crate::files::{
     FileError, TopicIdPartition, TopicPartition, clean_shutdown, names, partition_metadata, store_whole,
 };
-use crate::journal::{self, FoundJournal, Journal, JournalCallbacks, JournalParts, ReadEntry};
+use crate::journal::{self, FoundJournal, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules};
-use crate::pacing::ColdReads;
 
 /// Interval between progress messages of a long recovery.
 const PROGRESS: Duration = Duration::from_secs(1);
@@ -53,8 +45,6 @@ struct JournalContent {
     lost_records: LostRecords,
 }
 
-/// Offsets by partition.
-pub(super) type Offsets = HashMap<TopicPartition, i64>;
 /// Logs by partition.
 pub(super) type Logs = RwLock<HashMap<TopicPartition, Arc<Log>>>;
 
@@ -96,11 +86,13 @@ impl LogDir {
         let space_limits = SpaceLimits::of(space.total_bytes);
         let options = options.within(&space_limits);
         let (parts, end) = open_journal(&host, path, &entries, &options)?;
-        let context = Arc::new(make_context(host, path, options, space_limits, parts));
+        let context = Arc::new(Context::new(host, path, options.limits(space_limits), parts));
         let mut report =
             RecoveryReport { clean: end.clean, broker_epoch: end.broker_epoch, ..RecoveryReport::default() };
         let log_dir = Arc::new(LogDir {
             context: context.clone(),
+            options,
+            quarantine: Arc::new(Quarantine::new(disk.clone())),
             threads: Mutex::default(),
             broker_epoch: Mutex::new(BrokerEpoch::new(end.broker_epoch)),
             creating_copy: Mutex::default(),
@@ -113,7 +105,7 @@ impl LogDir {
         log_dir.open_logs(&entries, end, &mut report)?;
         context.reserve.refill(&*context.host.disk);
         context.journal.upgrade()?;
-        if report.verified_bytes + report.journal_bytes >= context.options.checkpoint_bytes / 2 {
+        if report.verified_bytes + report.journal_bytes >= log_dir.options.checkpoint_bytes / 2 {
             // Otherwise, each of several crashes in a row would add to the bytes that the next start reads.
             context.work.checkpoint_is_due();
         }
@@ -139,7 +131,7 @@ impl LogDir {
             report.journal_bytes = bytes;
             report.lost_records = lost_records;
             let is_kept = |entry: &ReadEntry| {
-                !(self.context.options.sets_metadata_log_aside && entry.log.topic_id == Uuid::METADATA_TOPIC_ID)
+                !(self.options.sets_metadata_log_aside && entry.log.topic_id == Uuid::METADATA_TOPIC_ID)
             };
             entries.into_iter().filter(is_kept).for_each(|entry| replays.add(entry));
         }
@@ -165,13 +157,13 @@ impl LogDir {
         let (copies, mut others): (Vec<_>, Vec<_>) =
             entries.iter().filter(|entry| entry.is_dir).partition(|entry| copied_partition(&entry.name).is_some());
         // On a full disk, a recovery can need the space of deleted logs.
-        others.sort_by_key(|entry| !delete::is_deleted(&entry.name));
+        others.sort_by_key(|entry| !names::is_deleted_dir(&entry.name));
         for entry in others.into_iter().chain(copies) {
             self.open_entry(&entry.name, &mut opening)?;
             progress.step(&self.context);
         }
         self.create_missing_logs(opening.replays, opening.report)?;
-        check_lost_records(&self.context.dir, &self.context.options, &opening.report.lost_records)?;
+        check_lost_records(&self.context.dir, &self.options, &opening.report.lost_records)?;
         let is_stored = |log: &Arc<Log>| {
             log.recovery_point() <= opening.recovery_points.get(&log.id().topic_partition()).copied().unwrap_or(0)
         };
@@ -213,22 +205,17 @@ impl LogDir {
         if delete::is_note(name) {
             self.empty_note(&dir)?;
             self.deletions.lock().begin().notes.push(dir);
-        } else if delete::is_deleted(name) {
+        } else if names::is_deleted_dir(name) {
             self.context.remove_after(vec![dir], Duration::ZERO);
-        } else if let Some(records) =
-            delete::is_stray(name).then(|| self.context.load_quarantined_records(&dir)).flatten()
-        {
-            if !records.is_replaced {
-                tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
-            }
-            self.context.quarantine.lock().push(records);
         } else if delete::is_stray(name) {
-            tracing::warn!(
-                dir = %dir.display(),
-                "found a stray partition directory, which the cluster metadata does not know. Delete it if you do not need its \
-                 records"
-            );
-        } else if self.context.options.sets_metadata_log_aside && name == names::METADATA_DIR {
+            if !self.quarantine.adopt(&dir) {
+                tracing::warn!(
+                    dir = %dir.display(),
+                    "found a stray partition directory, which the cluster metadata does not know. Delete it if you do not need its \
+                     records"
+                );
+            }
+        } else if self.options.sets_metadata_log_aside && name == names::METADATA_DIR {
             return self.set_metadata_log_aside(&dir);
         } else if is_partition(name) {
             return match self.open_log(name, dir.clone(), &self.context.logs, opening) {
@@ -312,7 +299,7 @@ impl LogDir {
         // Only another replica can restore missing segments.
         let is_served = dir.ends_with(name) && topic_id != Uuid::METADATA_TOPIC_ID;
         let is_outdated = opening.cleaned_offsets.get(&partition).is_some_and(|cleaned| *cleaned > recovery_point);
-        replay.refuses_gap = is_served && self.context.options.has_peers && !opening.clean;
+        replay.refuses_gap = is_served && self.options.has_peers && !opening.clean;
         let journalled = replay.refuses_gap.then(|| replay.batches());
         let files = LogFiles {
             id: TopicIdPartition::new(partition.topic.clone(), topic_id, number),
@@ -322,7 +309,7 @@ impl LogDir {
             has_lost_recovery_point: opening.has_lost_recovery_points || is_outdated,
             log_start,
             was_compacted: opening.cleaned_offsets.contains_key(&partition),
-            knows_log_start: is_served && (has_start || self.context.is_of_witness()),
+            knows_log_start: is_served && (has_start || self.is_of_witness()),
             clean: opening.clean,
             replay,
         };
@@ -365,7 +352,7 @@ impl LogDir {
     fn add_log(&self, files: LogFiles, logs: &Logs, report: &mut RecoveryReport) -> Result<(), StorageError> {
         // Keep everything until the topic's own retention settings are known: on a full disk, expired segments are deleted at once.
         let retention = RetentionRules::KEEP;
-        let config = LogConfig { retention, ..self.context.options.default_config.clone() };
+        let config = LogConfig { retention, ..self.options.default_config.clone() };
         let flushed_end = files.flushed_end();
         // A crash can have interrupted the previous recovery.
         let has_saved_files = files.entries.iter().any(saved::is_saved);
@@ -400,7 +387,7 @@ impl LogDir {
             }
             let dir = self.context.dir.join(id.dir_name());
             if self.context.host.disk.exists(&self.note_of(&id)) {
-                let log = Log::create(self.context.clone(), id, dir, self.context.options.default_config.clone(), 0);
+                let log = Log::create(self.context.clone(), id, dir, self.options.default_config.clone(), 0);
                 self.deletions.lock().begin().unjournaled.push(log);
                 continue;
             }
@@ -446,22 +433,22 @@ impl LogDir {
     }
 
     fn start_threads(&self) -> io::Result<()> {
-        let destager = Destager::new(self.context.clone());
+        let destager = Destager::new(self);
         let destager = threads::spawn("yeoul-destage", move || destager.run())?;
         let context = self.context.clone();
         let journal = threads::spawn("yeoul-journal", move || context.journal.run(&*context.host.clock))?;
         let context = self.context.clone();
         let remover = threads::spawn("yeoul-remove", move || context.remove_what_is_due())?;
         let context = self.context.clone();
-        let rebuilder = threads::spawn("yeoul-rebuild", move || context.rebuild_indexes())?;
+        let rebuilder = threads::spawn("yeoul-rebuild", move || rebuild_indexes(&context))?;
         let mut threads = self.threads.lock();
-        for _ in 0..segment_writers::FLUSHING_THREADS {
+        for _ in 0..FLUSHING_THREADS {
             let context = self.context.clone();
-            threads.push(threads::spawn("yeoul-segment", move || context.segment_writers.run())?);
+            threads.push(threads::spawn("yeoul-segment", move || context.segment_writers.run(Log::write_segment))?);
         }
-        for _ in 0..segment_writers::MEMORY_THREADS {
+        for _ in 0..MEMORY_THREADS {
             let context = self.context.clone();
-            threads.push(threads::spawn("yeoul-memory", move || context.memory_writers.run())?);
+            threads.push(threads::spawn("yeoul-memory", move || context.memory_writers.run(Log::write_segment))?);
         }
         threads.extend([destager, remover, rebuilder, journal]);
         Ok(())
@@ -564,63 +551,6 @@ fn take_content(found: &mut FoundJournal, directory: &[DirEntry]) -> JournalCont
     JournalContent { entries, bytes: found.recovered.bytes(), lost_records }
 }
 
-fn make_context(
-    host: Host,
-    path: &Path,
-    options: LogDirOptions,
-    space_limits: SpaceLimits,
-    parts: JournalParts,
-) -> Context {
-    let reserve = Reserve::new(&*host.disk, path.join(reserve::NAME), space_limits.reserve_bytes);
-    let work = Arc::new(Work::default());
-    let (destage_work, wipe_work) = (work.clone(), work.clone());
-    let announcer = Arc::new(Announcer::default());
-    let (announced, cold_reads) = (announcer.clone(), Arc::new(ColdReads::new(Arc::clone(&host.clock))));
-    let reads = Arc::clone(&cold_reads);
-    let large_writes = Arc::new(LargeWrites::new(options.large_write_bytes));
-    let journal_writes = large_writes.clone();
-    let callbacks = JournalCallbacks {
-        needs_space: Box::new(move || destage_work.journal_needs_space()),
-        needs_wipe: Box::new(move || wipe_work.journal_needs_wipe()),
-        written: Box::new(move |bytes, took| {
-            reads.note(bytes, took);
-            journal_writes.note(bytes, took);
-        }),
-        announced: Box::new(move || announced.announce()),
-    };
-    let journal = Journal::new(parts, options.journal_limits(), callbacks);
-    Context {
-        host,
-        dir: path.to_owned(),
-        budget: Budget::new(options.tail_bytes_max),
-        removals: Removals::default(),
-        rebuilds: Rebuilds::default(),
-        quarantine: Mutex::default(),
-        suspects: Default::default(),
-        erased: Default::default(),
-        repairing: Mutex::new(()),
-        space_limits,
-        reserve,
-        options,
-        journal,
-        cold_reads,
-        work,
-        segment_writers: SegmentWriters::default(),
-        memory_writers: SegmentWriters::default(),
-        large_writes,
-        announcer,
-        last_deletion: AtomicU64::new(0),
-        health: Health::default(),
-        logs: RwLock::default(),
-        futures: RwLock::default(),
-        unopened: RwLock::default(),
-        cleaned_offsets: Mutex::default(),
-        checkpointing: Mutex::new(()),
-        stored_high_watermarks: Default::default(),
-        storing_high_watermarks: Mutex::new(()),
-    }
-}
-
 /// The journal entries to replay, by log.
 #[derive(Default)]
 struct Replays {
@@ -692,11 +622,11 @@ struct Progress {
 }
 
 impl Progress {
-    fn new(context: &Context, total: usize) -> Progress {
+    fn new(context: &Context<Log>, total: usize) -> Progress {
         Progress { total, done: 0, said: context.host.clock.monotonic() }
     }
 
-    fn step(&mut self, context: &Context) {
+    fn step(&mut self, context: &Context<Log>) {
         self.done += 1;
         let now = context.host.clock.monotonic();
         if now.saturating_sub(self.said) >= PROGRESS {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::space_limits::SpaceLimits;
+use crate::context::{Limits, SpaceLimits};
 use crate::journal::JournalLimits;
 use crate::log::LogConfig;
 
@@ -67,6 +67,16 @@ impl LogDirOptions {
         let journal_bytes_max = self.journal_bytes_max.min(space_limits.journal_bytes_max);
         let checkpoint_bytes = self.checkpoint_bytes.min(journal_bytes_max.max(JOURNAL_BYTES_MIN) / 2);
         LogDirOptions { journal_bytes_max, checkpoint_bytes, ..self }
+    }
+
+    pub(super) fn limits(&self, space: SpaceLimits) -> Limits {
+        Limits {
+            space,
+            journal: self.journal_limits(),
+            tail_bytes_max: self.tail_bytes_max,
+            large_write_bytes: self.large_write_bytes,
+            checkpoint_bytes: self.checkpoint_bytes,
+        }
     }
 
     pub(super) fn journal_limits(&self) -> JournalLimits {

@@ -5,11 +5,13 @@
 //! The word `replaced` follows if the replica has copied the records again.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use host::Disk;
+use host::threads::Mutex;
 use protocol::Uuid;
 
 use super::LogDir;
-use super::context::Context;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, load_whole, names, partition_metadata, store_whole};
 use crate::log::Log;
@@ -21,16 +23,22 @@ const REPLACED: &str = " replaced";
 const KEEP_MS: i64 = 7 * 24 * HOUR_MS;
 const HOUR_MS: i64 = 3_600_000;
 
+/// All quarantined records of a log directory.
+pub(super) struct Quarantine {
+    disk: Arc<dyn Disk>,
+    records: Mutex<Vec<QuarantinedRecords>>,
+}
+
 /// A stray directory with quarantined records.
 #[derive(Clone)]
-pub(super) struct QuarantinedRecords {
+struct QuarantinedRecords {
     dir: PathBuf,
     topic_id: Uuid,
     partition: i32,
     /// Up to an hour before the replica was last seen outside the ISR.
     lagged_ms: i64,
     /// Whether the leader had all these records.
-    pub(super) is_replaced: bool,
+    is_replaced: bool,
 }
 
 impl LogDir {
@@ -75,9 +83,9 @@ impl LogDir {
                     }
                 }
             }
-            self.context.store_note(dir, &records)
+            self.quarantine.store_note(dir, &records)
         })?;
-        self.context.quarantine.lock().push(records.clone());
+        self.quarantine.records.lock().push(records.clone());
         Ok(Some(records.dir))
     }
 
@@ -96,15 +104,15 @@ impl LogDir {
     /// partition number is outside the ISR now. Can block on disk I/O. After an error, the next call tries again.
     pub fn expire_quarantined_records(&self, lags: impl Fn(Uuid, i32) -> bool) {
         let now_ms = self.context.host.clock.now_ms();
-        self.context.quarantine.lock().retain_mut(|records| {
+        self.quarantine.records.lock().retain_mut(|records| {
             let age_ms = now_ms - records.lagged_ms;
             if !lags(records.topic_id, records.partition) {
                 return age_ms < KEEP_MS + HOUR_MS
-                    || !self.context.remove_quarantined(records, "their replica has been in sync for 7 days");
+                    || !self.quarantine.remove(records, "their replica has been in sync for 7 days");
             }
             if age_ms >= HOUR_MS {
                 records.lagged_ms = now_ms;
-                let _ = self.context.store_note(&records.dir, records);
+                let _ = self.quarantine.store_note(&records.dir, records);
             }
             true
         });
@@ -112,7 +120,7 @@ impl LogDir {
 
     /// Returns the stray directories with records that a leader lacked, or nothing while another thread changes them. Never blocks.
     pub fn quarantine_dirs(&self) -> Vec<PathBuf> {
-        let all = self.context.quarantine.try_lock();
+        let all = self.quarantine.records.try_lock();
         all.iter()
             .flat_map(|all| all.iter())
             .filter(|records| !records.is_replaced)
@@ -121,19 +129,33 @@ impl LogDir {
     }
 }
 
-impl Context {
+impl Quarantine {
+    pub(super) fn new(disk: Arc<dyn Disk>) -> Quarantine {
+        Quarantine { disk, records: Mutex::default() }
+    }
+
+    /// Adds a stray directory that a start has found. Returns `false` if it has no quarantined records.
+    pub(super) fn adopt(&self, dir: &Path) -> bool {
+        let Some(records) = self.load_note(dir) else { return false };
+        if !records.is_replaced {
+            tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
+        }
+        self.records.lock().push(records);
+        true
+    }
+
     fn store_note(&self, dir: &Path, records: &QuarantinedRecords) -> Result<(), StorageError> {
         let text =
             format!("{} {}{}\n", records.partition, records.lagged_ms, if records.is_replaced { REPLACED } else { "" });
-        Ok(store_whole(&*self.host.disk, &dir.join(NOTE), text.as_bytes())?)
+        Ok(store_whole(&*self.disk, &dir.join(NOTE), text.as_bytes())?)
     }
 
     /// Reads the note of a stray directory. `None` if the directory has no valid note, so that it stays.
-    pub(super) fn load_quarantined_records(&self, dir: &Path) -> Option<QuarantinedRecords> {
-        let text = String::from_utf8(load_whole(&*self.host.disk, &dir.join(NOTE)).ok()??).ok()?;
+    fn load_note(&self, dir: &Path) -> Option<QuarantinedRecords> {
+        let text = String::from_utf8(load_whole(&*self.disk, &dir.join(NOTE)).ok()??).ok()?;
         let is_replaced = text.contains(REPLACED);
         let (partition, lagged_ms) = text.trim_end().trim_end_matches(REPLACED).split_once(' ')?;
-        let topic_id = partition_metadata::load(&*self.host.disk, &dir.join(partition_metadata::NAME)).ok()??;
+        let topic_id = partition_metadata::load(&*self.disk, &dir.join(partition_metadata::NAME)).ok()??;
         let lagged_ms = lagged_ms.parse().ok().filter(|ms| *ms >= 0)?;
         Some(QuarantinedRecords {
             dir: dir.to_owned(),
@@ -145,15 +167,15 @@ impl Context {
     }
 
     /// Removes the oldest quarantined records, because the disk is full. Returns whether there were any.
-    pub(super) fn give_up_quarantined_records(&self) -> bool {
-        let mut all = self.quarantine.lock();
+    pub(super) fn give_up_oldest(&self) -> bool {
+        let mut all = self.records.lock();
         let oldest = (0..all.len()).min_by_key(|index| all[*index].lagged_ms);
-        oldest.is_some_and(|index| self.remove_quarantined(&all.remove(index), "the disk is full"))
+        oldest.is_some_and(|index| self.remove(&all.remove(index), "the disk is full"))
     }
 
     /// Returns whether the directory is gone. An operator may have moved it away.
-    fn remove_quarantined(&self, records: &QuarantinedRecords, reason: &str) -> bool {
+    fn remove(&self, records: &QuarantinedRecords, reason: &str) -> bool {
         tracing::warn!(dir = %records.dir.display(), "the broker deletes the saved records of a truncation, because {reason}");
-        self.host.disk.remove_dir_all(&records.dir).is_ok() || !self.host.disk.exists(&records.dir)
+        self.disk.remove_dir_all(&records.dir).is_ok() || !self.disk.exists(&records.dir)
     }
 }

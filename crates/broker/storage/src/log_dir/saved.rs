@@ -6,7 +6,7 @@ use std::time::Duration;
 use host::DirEntry;
 
 use super::LogDir;
-use super::delete::{DELETED, STRAY, unique_name};
+use super::delete::{STRAY, unique_name};
 use crate::error::StorageError;
 use crate::files::{names, partition_metadata};
 use crate::log::Log;
@@ -72,7 +72,7 @@ impl LogDir {
         let _creating = self.creating_stray.read();
         let (disk, mut bits) = (&*self.context.host.disk, [0; 16]);
         self.context.host.random.fill(&mut bits);
-        let [incomplete, stray] = [DELETED, STRAY].map(|suffix| unique_name(log.dir(), &bits, suffix));
+        let [incomplete, stray] = [names::DELETED_DIR, STRAY].map(|suffix| unique_name(log.dir(), &bits, suffix));
         disk.create_dir_all(&incomplete).map_err(|source| StorageError::io(&incomplete, source))?;
         fill(&incomplete).inspect_err(|_| self.context.remove_after(vec![incomplete.clone()], Duration::ZERO))?;
         if !log.id().topic_id.is_zero() {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use super::LogDir;
-use super::context::Context;
-use super::parallel::in_parallel;
+use crate::context::in_parallel;
 use crate::error::StorageError;
 use crate::files::producer_snapshot::ProducerEntry;
-use crate::log::{AppendError, Log, Truncation};
+use crate::log::{AppendError, Log, finish_truncations};
 
 /// A request to empty a log, and to start it at the tier's end.
 pub struct FullTruncation {
@@ -36,7 +35,7 @@ impl LogDir {
         let store = |it: &FullTruncation| it.log.store_base_snapshot(it.offset, it.producers.clone());
         in_parallel(truncations, || store)?;
         let begun = truncations.iter().map(|it| it.log.begin_full_truncation(it.offset, it.leader_epoch));
-        Ok(self.context.finish_truncations(begun.collect::<Result<_, _>>()?)?)
+        Ok(finish_truncations(&self.context, begun.collect::<Result<_, _>>()?)?)
     }
 
     /// Truncates the logs of followers, like [`Log::truncate`]. Each has its own new end offset and the leader epoch of the truncation. A change
@@ -63,33 +62,6 @@ impl LogDir {
                 other => begun.extend(other.ok()),
             }
         }
-        self.context.finish_truncations(begun)
-    }
-}
-
-impl Context {
-    /// Completes truncations that have begun.
-    pub(crate) fn finish_truncations(&self, truncations: Vec<Truncation>) -> Result<(), StorageError> {
-        self.execute(truncations).inspect_err(|error| self.handle_disk_error(error))
-    }
-
-    fn execute(&self, mut truncations: Vec<Truncation>) -> Result<(), StorageError> {
-        // Continue after an error, because only the first attempt can release a damaged log for its repair.
-        let prepared = Vec::from_iter(truncations.iter_mut().map(Truncation::prepare));
-        prepared.into_iter().collect::<Result<(), _>>()?;
-        truncations.retain(Truncation::removes_records);
-        if truncations.is_empty() {
-            return Ok(());
-        }
-        self.lower_cleaned_offsets(truncations.iter().map(|it| (it.log_id(), it.kept_end())))?;
-        let last = self.journal.submit_all(truncations.iter().flat_map(Truncation::entries))?;
-        // Wait without a lock of the logs: the journal may be waiting for a checkpoint, which needs them.
-        self.journal.wait_durable(last)?;
-        in_parallel(&truncations, || |truncation: &Truncation| truncation.apply(last))?;
-        // A start after a crash would trust new records below an old recovery point without verifying them.
-        self.store_recovery_points()?;
-        self.lower_high_watermarks()?;
-        truncations.iter().for_each(Truncation::finish);
-        Ok(())
+        finish_truncations(&self.context, begun)
     }
 }

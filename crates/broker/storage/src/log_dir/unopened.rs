@@ -1,14 +1,12 @@
 //! Logs whose files cannot be opened. The broker leaves these files unchanged and serves all other logs.
 
 use std::io;
-use std::path::{Path, PathBuf};
-
-use protocol::Uuid;
+use std::path::Path;
 
 use super::LogDir;
-use super::context::Context;
+use crate::context::UnopenedLog;
 use crate::error::StorageError;
-use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names, offset_checkpoint};
+use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names};
 
 /// A log with this file lacks acknowledged records, so no start opens it. The file has the batches that the journal held.
 pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
@@ -18,38 +16,6 @@ pub(super) fn incomplete(path: &Path) -> StorageError {
     let reason = "the log lacks acknowledged records, and the .saved files have its later batches. To give these up, also move this file \
                   out of the log directory";
     StorageError::io(path, io::Error::new(io::ErrorKind::UnexpectedEof, reason))
-}
-
-/// A log that could not be opened.
-#[derive(Debug)]
-pub(crate) struct UnopenedLog {
-    pub(super) dir: PathBuf,
-    /// Topic id in `partition.metadata`.
-    pub(super) topic_id: Option<Uuid>,
-    /// Offsets in the checkpoint files, which later checkpoints store again.
-    pub(super) recovery_point: Option<i64>,
-    pub(super) log_start: Option<i64>,
-    pub(super) error: StorageError,
-}
-
-impl UnopenedLog {
-    fn offset_in(&self, checkpoint: &str) -> Option<i64> {
-        match checkpoint {
-            offset_checkpoint::RECOVERY_POINT => self.recovery_point,
-            offset_checkpoint::LOG_START => self.log_start,
-            _ => None,
-        }
-    }
-}
-
-impl Context {
-    /// Returns the offsets that a checkpoint file contains for logs that could not be opened.
-    pub(super) fn unopened_offsets(&self, checkpoint: &str) -> Vec<(TopicPartition, i64)> {
-        let unopened = self.unopened.read();
-        let offset =
-            |(partition, log): (&TopicPartition, &UnopenedLog)| Some((partition.clone(), log.offset_in(checkpoint)?));
-        unopened.iter().filter_map(offset).collect()
-    }
 }
 
 impl LogDir {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use meter::HistogramReading;
 
 use super::LogDir;
-use super::context::Context;
+use crate::context::Context;
 
 impl LogDir {
     /// Logs an error if appends are waiting, and the journal or the segment writers have made no progress for some time. The broker calls this

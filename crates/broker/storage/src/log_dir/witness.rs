@@ -1,23 +1,17 @@
 //! The log directory of a witness. Its logs lack their history, so their first segments do not show where they start.
 
-use super::context::Context;
-use super::{LogDir, overhead_bytes};
+use super::LogDir;
+use crate::context::overhead_bytes;
 use crate::error::StorageError;
 use crate::files::set_marker;
 
 /// An empty file that marks the directory.
 const MARK: &str = "yeoul.witness";
 
-impl Context {
-    pub(super) fn is_of_witness(&self) -> bool {
-        self.host.disk.exists(&self.dir.join(MARK))
-    }
-}
-
 impl LogDir {
     /// Whether a witness has written the logs. Blocks on disk I/O.
     pub fn is_of_witness(&self) -> bool {
-        self.context.is_of_witness()
+        self.context.host.disk.exists(&self.context.dir.join(MARK))
     }
 
     /// Changes [`is_of_witness`](LogDir::is_of_witness) durably. The directory must have no partitions. Blocks on disk I/O.
@@ -35,8 +29,6 @@ impl LogDir {
     /// Those of [`space`](LogDir::space).
     pub fn witness_room_bytes(&self) -> Result<u64, StorageError> {
         let space = self.space()?;
-        Ok(space
-            .usable_bytes
-            .saturating_sub(2 * overhead_bytes(space.total_bytes, self.context.options.journal_bytes_max)))
+        Ok(space.usable_bytes.saturating_sub(2 * overhead_bytes(space.total_bytes, self.options.journal_bytes_max)))
     }
 }

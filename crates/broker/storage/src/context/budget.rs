@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use super::context::Context;
+use super::{Context, Member};
 
 /// A sweep visits every log, so segment writers start one only after this many new bytes.
 const SWEEP_BYTES: u64 = 8 * 1024 * 1024;
@@ -22,7 +22,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    pub(super) fn new(bytes_max: usize) -> Budget {
+    pub(crate) fn new(bytes_max: usize) -> Budget {
         Budget { bytes_max, ..Budget::default() }
     }
 
@@ -34,6 +34,11 @@ impl Budget {
 
     pub(crate) fn give_back(&self, bytes: usize) {
         self.used_bytes.fetch_sub(bytes, Ordering::AcqRel);
+    }
+
+    /// Returns the size of the window.
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
     }
 
     /// Returns the used bytes and the limit.
@@ -52,9 +57,9 @@ impl Budget {
     }
 }
 
-impl Context {
+impl<L: Member> Context<L> {
     /// Evicts the flushed batches outside the window from all logs. The caller holds no lock of a log.
-    pub(super) fn sweep_tails(&self) {
+    pub(crate) fn sweep_tails(&self) {
         if self.budget.window_start() > 0 {
             self.all_logs().iter().for_each(|log| log.evict_outside_window());
         }

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use host::Disk;
 use host::threads::{Condvar, Mutex};
+use host::{Clock, Disk};
 
-use super::context::Context;
+use super::{Context, Member};
+use crate::files::names;
 
 /// The scheduled removals.
 #[derive(Default)]
@@ -46,19 +47,19 @@ impl Removals {
     }
 
     /// Stops the thread. The next start removes the remaining files.
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.waiting.lock().stopping = true;
         self.changed.notify_all();
     }
 
     /// Waits until paths are due. Returns `None` when the thread must stop.
-    fn wait(&self, context: &Context) -> Option<Vec<PathBuf>> {
+    fn wait(&self, clock: &dyn Clock) -> Option<Vec<PathBuf>> {
         let mut waiting = self.waiting.lock();
         loop {
             if waiting.stopping {
                 return None;
             }
-            let now = context.host.clock.monotonic();
+            let now = clock.monotonic();
             let due = waiting.take_due(now);
             if !due.is_empty() {
                 return Some(due);
@@ -71,24 +72,29 @@ impl Removals {
     }
 }
 
-impl Context {
+impl<L: Member> Context<L> {
     /// Removes all scheduled files now. Returns whether there were any.
-    pub(super) fn remove_early(&self) -> bool {
+    pub(crate) fn remove_early(&self) -> bool {
         let early = self.removals.waiting.lock().take_due(Duration::MAX);
         early.iter().for_each(|path| remove(&*self.host.disk, path));
         !early.is_empty()
     }
 
+    /// Frees space for a small file, by removing deleted files or the reserve. Returns whether there was anything to remove.
+    pub(crate) fn free_space_for_small_file(&self) -> bool {
+        self.remove_early() || self.reserve.release(&*self.host.disk)
+    }
+
     /// Runs the thread that removes files when they are due.
-    pub(super) fn remove_what_is_due(&self) {
-        while let Some(due) = self.removals.wait(self) {
+    pub(crate) fn remove_what_is_due(&self) {
+        while let Some(due) = self.removals.wait(&*self.host.clock) {
             due.iter().for_each(|path| remove(&*self.host.disk, path));
         }
     }
 }
 
 fn remove(disk: &dyn Disk, path: &std::path::Path) {
-    let is_dir = path.to_str().is_some_and(super::delete::is_deleted);
+    let is_dir = path.to_str().is_some_and(names::is_deleted_dir);
     let removed = if is_dir { disk.remove_dir_all(path) } else { disk.remove_file(path) };
     match removed {
         // The directory that contained the file was removed.

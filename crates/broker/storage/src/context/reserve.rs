@@ -20,19 +20,19 @@ pub(crate) struct Reserve {
 
 impl Reserve {
     /// Removes the reserve of a previous run. Reserves nothing yet.
-    pub(super) fn new(disk: &dyn Disk, path: PathBuf, bytes: u64) -> Reserve {
+    pub(crate) fn new(disk: &dyn Disk, path: PathBuf, bytes: u64) -> Reserve {
         let _ = disk.remove_file(&path);
         Reserve { path, bytes, is_held: Mutex::new(false) }
     }
 
     /// Releases the space. Returns whether any was reserved.
-    pub(super) fn release(&self, disk: &dyn Disk) -> bool {
+    pub(crate) fn release(&self, disk: &dyn Disk) -> bool {
         let mut is_held = self.is_held.lock();
         std::mem::take(&mut *is_held) && disk.remove_file(&self.path).is_ok()
     }
 
     /// Reserves the space, unless it is reserved already or the disk has less than twice as much left.
-    pub(super) fn refill(&self, disk: &dyn Disk) {
+    pub(crate) fn refill(&self, disk: &dyn Disk) {
         let mut is_held = self.is_held.lock();
         if !*is_held {
             *is_held = self.take(disk).unwrap_or(false);

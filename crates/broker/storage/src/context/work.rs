@@ -7,46 +7,70 @@ use std::time::Duration;
 use host::threads::{Condvar, Mutex, Sender, channel, uptime};
 
 use super::wipes::WipeSchedule;
+use super::{Context, Member};
 use crate::error::StorageError;
-use crate::log::Log;
+use crate::pacing::{RingFill, WriteThrottle};
 
 /// Receives the result of a checkpoint.
-pub(super) type CheckpointWaiter = Sender<Result<(), StorageError>>;
+pub(crate) type CheckpointWaiter = Sender<Result<(), StorageError>>;
 
 /// The work queue of the destage thread.
-#[derive(Default)]
-pub(crate) struct Work {
-    todo: Mutex<Todo>,
+pub(crate) struct Work<L> {
+    todo: Mutex<Todo<L>>,
     changed: Condvar,
 }
 
+impl<L> Default for Work<L> {
+    fn default() -> Self {
+        Work { todo: Mutex::default(), changed: Condvar::default() }
+    }
+}
+
 /// The pending work.
-#[derive(Default)]
-pub(super) struct Todo {
+pub(crate) struct Todo<L> {
     /// Logs with enough batches for a large write.
-    pub(super) ready: VecDeque<Arc<Log>>,
+    pub(crate) ready: VecDeque<Arc<L>>,
     /// Logs with appends since the last checkpoint.
-    pub(super) dirty: Vec<Arc<Log>>,
+    pub(crate) dirty: Vec<Arc<L>>,
     /// Logs that lost appends.
-    pub(super) broken: Vec<Arc<Log>>,
+    pub(crate) broken: Vec<Arc<L>>,
     /// The journal is filling up or has failed.
-    pub(super) needs_space: bool,
+    pub(crate) needs_space: bool,
     /// The segment writers have written enough for a checkpoint.
-    pub(super) checkpoint_is_due: bool,
+    pub(crate) checkpoint_is_due: bool,
     /// The directory has so many logs that the journal should grow.
-    pub(super) has_many_logs: bool,
+    pub(crate) has_many_logs: bool,
     /// The disk was full and may have free space now.
-    pub(super) disk_may_have_space: bool,
-    pub(super) waiters: Vec<CheckpointWaiter>,
-    pub(super) wipes: WipeSchedule,
+    pub(crate) disk_may_have_space: bool,
+    pub(crate) waiters: Vec<CheckpointWaiter>,
+    pub(crate) wipes: WipeSchedule,
     /// The log directory has new or renamed entries that are not flushed.
-    pub(super) names_unsynced: bool,
-    pub(super) stopping: bool,
+    pub(crate) names_unsynced: bool,
+    pub(crate) stopping: bool,
     /// The failure that took the directory offline.
     pub(super) abandoned: Option<StorageError>,
 }
 
-impl Todo {
+impl<L> Default for Todo<L> {
+    fn default() -> Self {
+        Todo {
+            ready: VecDeque::new(),
+            dirty: Vec::new(),
+            broken: Vec::new(),
+            needs_space: false,
+            checkpoint_is_due: false,
+            has_many_logs: false,
+            disk_may_have_space: false,
+            waiters: Vec::new(),
+            wipes: WipeSchedule::default(),
+            names_unsynced: false,
+            stopping: false,
+            abandoned: None,
+        }
+    }
+}
+
+impl<L> Todo<L> {
     pub(super) fn forbids_pauses(&self) -> bool {
         self.stopping || !self.waiters.is_empty() || !self.broken.is_empty()
     }
@@ -62,20 +86,20 @@ impl Todo {
     }
 }
 
-impl Work {
-    fn change(&self, change: impl FnOnce(&mut Todo)) {
+impl<L> Work<L> {
+    fn change(&self, change: impl FnOnce(&mut Todo<L>)) {
         let mut todo = self.todo.lock();
         change(&mut todo);
         drop(todo);
         self.changed.notify_all();
     }
 
-    pub(crate) fn add_ready(&self, log: Arc<Log>) {
+    pub(crate) fn add_ready(&self, log: Arc<L>) {
         self.change(|todo| todo.ready.push_back(log));
     }
 
     /// Adds a log to the next checkpoint.
-    pub(crate) fn add_dirty(&self, log: Arc<Log>) {
+    pub(crate) fn add_dirty(&self, log: Arc<L>) {
         let mut todo = self.todo.lock();
         todo.dirty.push(log);
         if todo.dirty.len() == 1 {
@@ -84,7 +108,7 @@ impl Work {
         }
     }
 
-    pub(crate) fn add_broken(&self, log: Arc<Log>) {
+    pub(crate) fn add_broken(&self, log: Arc<L>) {
         self.change(|todo| todo.broken.push(log));
     }
 
@@ -109,17 +133,17 @@ impl Work {
         }
     }
 
-    pub(super) fn has_many_logs(&self) {
+    pub(crate) fn has_many_logs(&self) {
         self.change(|todo| todo.has_many_logs = true);
     }
 
     /// Requests a checkpoint without waiting for it.
-    pub(super) fn checkpoint_is_due(&self) {
+    pub(crate) fn checkpoint_is_due(&self) {
         self.change(|todo| todo.checkpoint_is_due = true);
     }
 
     /// Schedules a wipe of the journal, because it can contain deleted records.
-    pub(super) fn journal_needs_wipe(&self) {
+    pub(crate) fn journal_needs_wipe(&self) {
         if self.todo.lock().wipes.request(uptime()) {
             self.changed.notify_all();
         }
@@ -153,12 +177,12 @@ impl Work {
         self.changed.notify_all();
     }
 
-    pub(super) fn stop(&self) {
+    pub(crate) fn stop(&self) {
         self.change(|todo| todo.stopping = true);
     }
 
     /// Waits for urgent work, or until a wipe or a checkpoint of dirty logs is due. Then calls `take` with the pending work.
-    pub(super) fn wait<T>(&self, checkpoint_interval: Duration, take: impl FnOnce(&mut Todo) -> T) -> T {
+    pub(crate) fn wait<T>(&self, checkpoint_interval: Duration, take: impl FnOnce(&mut Todo<L>) -> T) -> T {
         let mut todo = self.todo.lock();
         while !todo.is_urgent() {
             let checkpoint_in = (!todo.dirty.is_empty()).then_some(checkpoint_interval);
@@ -174,7 +198,7 @@ impl Work {
     }
 
     /// Waits for `pause`, even if there is work. Wakes early for a shutdown, a checkpoint request or free disk space.
-    pub(super) fn pause<T>(&self, pause: Duration, take: impl FnOnce(&mut Todo) -> T) -> T {
+    pub(crate) fn pause<T>(&self, pause: Duration, take: impl FnOnce(&mut Todo<L>) -> T) -> T {
         let mut todo = self.todo.lock();
         while !todo.stopping && todo.waiters.is_empty() && !todo.disk_may_have_space {
             if self.changed.wait_for(&mut todo, pause).timed_out() {
@@ -196,13 +220,34 @@ impl Work {
     }
 
     /// Drops all pending work.
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         let forgotten = std::mem::take(&mut *self.todo.lock());
         drop(forgotten);
     }
 
     /// Calls `access` with the pending work, without waiting.
-    pub(super) fn with<T>(&self, access: impl FnOnce(&mut Todo) -> T) -> T {
+    pub(crate) fn with<T>(&self, access: impl FnOnce(&mut Todo<L>) -> T) -> T {
         access(&mut self.todo.lock())
+    }
+}
+
+impl<L: Member> Context<L> {
+    /// Returns the size of the next flushed chunk of a segment, or `None` if there is no time for such flushes.
+    pub(crate) fn chunk_bytes(&self, throttle: &WriteThrottle) -> Option<usize> {
+        let bytes = throttle.chunk_bytes().filter(|_| !self.work.with(|todo| todo.forbids_pauses()))?;
+        // The flush of a smaller chunk would take longer than its write.
+        Some(bytes.max(self.large_writes.threshold_bytes()))
+    }
+
+    /// Pauses after a write to a segment, unless there is urgent work.
+    pub(crate) fn pause_after_write(&self, throttle: &mut WriteThrottle, written: usize) {
+        self.journal.note_checkpoint_step();
+        let (used, capacity) = self.journal.ring_usage();
+        let now = self.host.clock.monotonic();
+        throttle.note(now, self.journal.written_bytes(), RingFill { used, capacity });
+        let pause = throttle.pause_after(written);
+        if !pause.is_zero() && self.journal.failure().is_none() {
+            self.work.pause_unless_urgent(pause);
+        }
     }
 }

@@ -9,20 +9,18 @@ use std::time::Duration;
 
 use host::threads::{Condvar, Mutex};
 
-use super::context::Context;
+use super::{Context, Member};
 use crate::journal::{Lsn, Progress, StallDetector};
-use crate::log::Log;
 use crate::pacing::DiskSpeed;
 
 /// Number of threads for each log directory that flush their writes. A disk flushes several files in about the time of one.
-pub(super) const FLUSHING_THREADS: usize = 4;
+pub(crate) const FLUSHING_THREADS: usize = 4;
 /// Number of threads for each log directory that only write to the page cache.
-pub(super) const MEMORY_THREADS: usize = 2;
+pub(crate) const MEMORY_THREADS: usize = 2;
 
 /// The queue of the segment writers.
-#[derive(Default)]
-pub(crate) struct SegmentWriters {
-    queue: Mutex<Queue>,
+pub(crate) struct SegmentWriters<L> {
+    queue: Mutex<Queue<L>>,
     /// Wakes the writers.
     changed: Condvar,
     /// Wakes the caller of `stop`.
@@ -30,6 +28,18 @@ pub(crate) struct SegmentWriters {
     /// Bytes written since the last checkpoint.
     written_bytes: AtomicU64,
     stalls: Mutex<StallDetector>,
+}
+
+impl<L> Default for SegmentWriters<L> {
+    fn default() -> Self {
+        SegmentWriters {
+            queue: Mutex::new(Queue { logs: VecDeque::new(), busy: 0, ended_count: 0, is_closing: false }),
+            changed: Condvar::default(),
+            drained: Condvar::default(),
+            written_bytes: AtomicU64::new(0),
+            stalls: Mutex::default(),
+        }
+    }
 }
 
 /// The size from which on appends are written straight to their segments.
@@ -41,7 +51,7 @@ pub(crate) struct LargeWrites {
 
 impl LargeWrites {
     /// Uses a fixed threshold, or measures the disk.
-    pub(super) fn new(threshold_bytes: Option<usize>) -> LargeWrites {
+    pub(crate) fn new(threshold_bytes: Option<usize>) -> LargeWrites {
         let speed = DiskSpeed::default();
         LargeWrites {
             speed: Mutex::new(speed),
@@ -51,7 +61,7 @@ impl LargeWrites {
     }
 
     /// Records the size and the duration of a write, including the flush.
-    pub(super) fn note(&self, bytes: u64, took: Duration) {
+    pub(crate) fn note(&self, bytes: u64, took: Duration) {
         if !self.is_fixed {
             let mut speed = self.speed.lock();
             speed.note(bytes, took);
@@ -65,9 +75,8 @@ impl LargeWrites {
     }
 }
 
-#[derive(Default)]
-struct Queue {
-    logs: VecDeque<Arc<Log>>,
+struct Queue<L> {
+    logs: VecDeque<Arc<L>>,
     /// Number of threads that are writing.
     busy: u64,
     /// Number of writes that have ended.
@@ -75,17 +84,18 @@ struct Queue {
     is_closing: bool,
 }
 
-impl SegmentWriters {
+impl<L> SegmentWriters<L> {
     /// Queues a log with batches to write.
-    fn add(&self, log: Arc<Log>) {
+    fn add(&self, log: Arc<L>) {
         self.queue.lock().logs.push_back(log);
         self.changed.notify_one();
     }
 
     /// Runs a thread until the writers are [stopped](SegmentWriters::stop).
-    pub(super) fn run(&self) {
+    /// `write` makes one write of a log, and returns whether the log needs another.
+    pub(crate) fn run(&self, write: impl Fn(&Arc<L>) -> bool) {
         while let Some(log) = self.next() {
-            let continues = log.write_segment();
+            let continues = write(&log);
             let mut queue = self.queue.lock();
             queue.busy -= 1;
             queue.ended_count += 1;
@@ -101,7 +111,7 @@ impl SegmentWriters {
     }
 
     /// Waits for a log. Returns `None` when the writers are stopped.
-    fn next(&self) -> Option<Arc<Log>> {
+    fn next(&self) -> Option<Arc<L>> {
         let mut queue = self.queue.lock();
         loop {
             if queue.is_closing {
@@ -116,7 +126,7 @@ impl SegmentWriters {
     }
 
     /// Stops the threads, after they have written all batches if `drain` is set.
-    pub(super) fn stop(&self, drain: bool) {
+    pub(crate) fn stop(&self, drain: bool) {
         let mut queue = self.queue.lock();
         while drain && !(queue.busy == 0 && queue.logs.is_empty()) {
             self.drained.wait(&mut queue);
@@ -129,32 +139,31 @@ impl SegmentWriters {
     }
 
     /// Returns how long no write has ended although some have begun, once for each stall.
-    pub(super) fn find_stall(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn find_stall(&self, now: Duration) -> Option<Duration> {
         let Queue { busy, ended_count, .. } = *self.queue.lock();
         let (submitted, durable) = (Lsn(ended_count + busy), Lsn(ended_count));
         self.stalls.lock().note(now, Progress { submitted, durable, written_bytes: self.written_bytes() })
     }
 
-    pub(super) fn stalled_for(&self) -> Duration {
+    pub(crate) fn stalled_for(&self) -> Duration {
         self.stalls.lock().stalled_for()
     }
 
     /// Returns the bytes written since the last checkpoint.
-    pub(super) fn written_bytes(&self) -> u64 {
+    pub(crate) fn written_bytes(&self) -> u64 {
         self.written_bytes.load(Ordering::Acquire)
     }
 
     /// Starts to count from 0 again, because a checkpoint begins.
-    pub(super) fn begin_checkpoint(&self) {
+    pub(crate) fn begin_checkpoint(&self) {
         self.written_bytes.store(0, Ordering::Release);
     }
 }
 
-impl Context {
+impl<L: Member> Context<L> {
     /// Queues a log with batches to write. Appends that are acknowledged from memory have their own threads, so that they do not wait for the
     /// flushes of other logs.
-    pub(crate) fn write_to_segment(&self, log: Arc<Log>) {
-        let acks_from_memory = log.config().ack_from_memory;
+    pub(crate) fn write_to_segment(&self, log: Arc<L>, acks_from_memory: bool) {
         if acks_from_memory { self.memory_writers.add(log) } else { self.segment_writers.add(log) }
     }
 
@@ -167,7 +176,7 @@ impl Context {
             self.journal.note_segment_write(took);
         }
         let before = self.segment_writers.written_bytes.fetch_add(bytes, Ordering::AcqRel);
-        if before < self.options.checkpoint_bytes && before + bytes >= self.options.checkpoint_bytes {
+        if before < self.checkpoint_bytes && before + bytes >= self.checkpoint_bytes {
             self.work.checkpoint_is_due();
         }
     }

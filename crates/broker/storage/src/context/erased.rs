@@ -1,0 +1,30 @@
+//! The records that the logs of a directory must hide.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use protocol::records::ErasedRecords;
+
+/// The erased records of a topic. All log directories of a broker share it.
+#[derive(Debug)]
+pub struct ErasedTopic {
+    pub(crate) partitions: BTreeMap<i32, ErasedRecords>,
+    may_be_stored: AtomicBool,
+}
+
+impl ErasedTopic {
+    /// Takes the records by partition. Reads hide them, and no log stores a new copy.
+    pub fn new(partitions: BTreeMap<i32, ErasedRecords>) -> Arc<ErasedTopic> {
+        Arc::new(ErasedTopic { partitions, may_be_stored: AtomicBool::new(true) })
+    }
+
+    /// Lets reads skip the filter. Call it after [`LogDir::erase_in_logs`](crate::LogDir::erase_in_logs) has succeeded for all these records in all directories.
+    pub fn note_removed(&self) {
+        self.may_be_stored.store(false, Ordering::Release);
+    }
+
+    pub(crate) fn may_be_stored(&self) -> bool {
+        self.may_be_stored.load(Ordering::Acquire)
+    }
+}

@@ -1,0 +1,188 @@
+//! What the logs of a directory share: the journal, the memory budget, the queues of the threads, the checkpoint files,
+//! and the health of the disk.
+//!
+//! A log holds its [`Context`], and the context holds all logs. [`Member`] lists every call that leads back up to a log.
+
+mod announcer;
+mod budget;
+mod cleaned_offsets;
+mod erased;
+mod health;
+mod high_watermarks;
+mod offset_files;
+mod parallel;
+mod rebuilds;
+mod removals;
+mod reserve;
+mod segment_writers;
+mod space_limits;
+mod suspects;
+mod wipes;
+mod work;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use host::threads::{Mutex, RwLock};
+use host::{HashMap, Host};
+
+pub use erased::ErasedTopic;
+pub(crate) use offset_files::{Offsets, UnopenedLog};
+pub(crate) use parallel::in_parallel;
+pub(crate) use segment_writers::{FLUSHING_THREADS, MEMORY_THREADS};
+pub(crate) use space_limits::SpaceLimits;
+pub use space_limits::overhead_bytes;
+pub use suspects::ReadCheck;
+pub(crate) use work::{CheckpointWaiter, Todo};
+
+use crate::error::StorageError;
+use crate::files::TopicPartition;
+use crate::journal::{Journal, JournalCallbacks, JournalLimits, JournalParts, Owner};
+use crate::pacing::ColdReads;
+use announcer::Announcer;
+use budget::Budget;
+use cleaned_offsets::CleanedOffsets;
+use health::Health;
+use rebuilds::Rebuilds;
+use removals::Removals;
+use reserve::Reserve;
+use segment_writers::{LargeWrites, SegmentWriters};
+use suspects::Suspects;
+use work::Work;
+
+/// A log, as far as its context needs it.
+pub(crate) trait Member: Owner + 'static {
+    /// An append that a caller waits for.
+    type PendingAppend: Send;
+
+    /// Returns whether an append is acknowledged or lost, or `None` if that is not known yet.
+    fn outcome(append: &Self::PendingAppend) -> Option<Result<(), StorageError>>;
+    /// Returns the first offset in the log's own files.
+    fn local_log_start_offset(&self) -> i64;
+    /// Returns the offset from which a start after a crash must verify the batches.
+    fn recovery_point(&self) -> i64;
+    /// Returns the high watermark with which the replica may start. Acquires the writer's lock.
+    fn known_high_watermark(&self) -> i64;
+    /// Evicts the flushed batches that have left the window of the [`Budget`].
+    fn evict_outside_window(&self);
+    /// Calls the watchers of the high watermark.
+    fn call_watchers(&self);
+}
+
+/// The sizes that a context obeys. [`LogDirOptions`](crate::LogDirOptions) describes them.
+pub(crate) struct Limits {
+    pub(crate) space: SpaceLimits,
+    pub(crate) journal: JournalLimits,
+    pub(crate) tail_bytes_max: usize,
+    pub(crate) large_write_bytes: Option<usize>,
+    pub(crate) checkpoint_bytes: u64,
+}
+
+/// State that the logs of a directory share. `L` is the type of the logs.
+pub(crate) struct Context<L: Member> {
+    pub(crate) host: Host,
+    pub(crate) dir: PathBuf,
+    /// The segment writers request a checkpoint after this many bytes.
+    checkpoint_bytes: u64,
+    pub(crate) journal: Journal,
+    pub(crate) cold_reads: Arc<ColdReads>,
+    pub(crate) work: Arc<Work<L>>,
+    pub(crate) segment_writers: SegmentWriters<L>,
+    pub(crate) memory_writers: SegmentWriters<L>,
+    pub(crate) large_writes: Arc<LargeWrites>,
+    pub(crate) announcer: Arc<Announcer<L>>,
+    /// The last journal entry that deletes a log.
+    pub(crate) last_deletion: AtomicU64,
+    pub(crate) health: Health,
+    pub(crate) space_limits: SpaceLimits,
+    pub(crate) reserve: Reserve,
+    pub(crate) budget: Budget,
+    pub(crate) removals: Removals,
+    pub(crate) rebuilds: Rebuilds,
+    pub(crate) suspects: Suspects,
+    /// By topic id.
+    pub(crate) erased: arc_swap::ArcSwap<BTreeMap<protocol::Uuid, Arc<ErasedTopic>>>,
+    /// Held while a repair or an erasure changes files, so that a shutdown can wait for it.
+    pub(crate) repairing: Mutex<()>,
+    pub(crate) logs: RwLock<HashMap<TopicPartition, Arc<L>>>,
+    /// Incomplete copies of logs from other log directories.
+    pub(crate) futures: RwLock<HashMap<TopicPartition, Arc<L>>>,
+    /// Logs whose files could not be opened.
+    pub(crate) unopened: RwLock<HashMap<TopicPartition, UnopenedLog>>,
+    /// Held while the checkpoint file of the cleaner is written.
+    pub(crate) cleaned_offsets: Mutex<CleanedOffsets>,
+    /// Held while a checkpoint file is written.
+    checkpointing: Mutex<()>,
+    /// The positive offsets in `replication-offset-checkpoint`.
+    stored_high_watermarks: arc_swap::ArcSwap<Offsets>,
+    /// Held while that file is compared or written.
+    storing_high_watermarks: Mutex<()>,
+}
+
+impl<L: Member> Context<L> {
+    /// Creates a context without logs, and connects the journal to its queues. Starts no thread.
+    pub(crate) fn new(host: Host, path: &Path, limits: Limits, parts: JournalParts) -> Self {
+        let reserve = Reserve::new(&*host.disk, path.join(reserve::NAME), limits.space.reserve_bytes);
+        let work = Arc::new(Work::default());
+        let (destage_work, wipe_work) = (work.clone(), work.clone());
+        let announcer = Arc::new(Announcer::default());
+        let (announced, cold_reads) = (announcer.clone(), Arc::new(ColdReads::new(Arc::clone(&host.clock))));
+        let reads = Arc::clone(&cold_reads);
+        let large_writes = Arc::new(LargeWrites::new(limits.large_write_bytes));
+        let journal_writes = large_writes.clone();
+        let callbacks = JournalCallbacks {
+            needs_space: Box::new(move || destage_work.journal_needs_space()),
+            needs_wipe: Box::new(move || wipe_work.journal_needs_wipe()),
+            written: Box::new(move |bytes, took| {
+                reads.note(bytes, took);
+                journal_writes.note(bytes, took);
+            }),
+            announced: Box::new(move || announced.announce()),
+        };
+        let journal = Journal::new(parts, limits.journal, callbacks);
+        Context {
+            host,
+            dir: path.to_owned(),
+            budget: Budget::new(limits.tail_bytes_max),
+            removals: Removals::default(),
+            rebuilds: Rebuilds::default(),
+            suspects: Default::default(),
+            erased: Default::default(),
+            repairing: Mutex::new(()),
+            space_limits: limits.space,
+            reserve,
+            checkpoint_bytes: limits.checkpoint_bytes,
+            journal,
+            cold_reads,
+            work,
+            segment_writers: SegmentWriters::default(),
+            memory_writers: SegmentWriters::default(),
+            large_writes,
+            announcer,
+            last_deletion: AtomicU64::new(0),
+            health: Health::default(),
+            logs: RwLock::default(),
+            futures: RwLock::default(),
+            unopened: RwLock::default(),
+            cleaned_offsets: Mutex::default(),
+            checkpointing: Mutex::new(()),
+            stored_high_watermarks: Default::default(),
+            storing_high_watermarks: Mutex::new(()),
+        }
+    }
+
+    /// Schedules files or directories for removal.
+    pub(crate) fn remove_after(&self, paths: Vec<PathBuf>, delay: Duration) {
+        self.removals.add(paths, self.host.clock.monotonic().saturating_add(delay));
+        self.work.disk_may_have_space();
+    }
+
+    /// Returns all logs, including incomplete copies, in no particular order.
+    pub(crate) fn all_logs(&self) -> Vec<Arc<L>> {
+        let logs = self.logs.read();
+        logs.values().chain(self.futures.read().values()).cloned().collect()
+    }
+}

@@ -1,0 +1,33 @@
+//! The calls of a log directory's context to its logs.
+
+use super::{Log, PendingAppend};
+use crate::context::Member;
+use crate::error::StorageError;
+
+impl Member for Log {
+    type PendingAppend = PendingAppend;
+
+    fn outcome(append: &PendingAppend) -> Option<Result<(), StorageError>> {
+        append.outcome()
+    }
+
+    fn local_log_start_offset(&self) -> i64 {
+        Log::local_log_start_offset(self)
+    }
+
+    fn recovery_point(&self) -> i64 {
+        Log::recovery_point(self)
+    }
+
+    fn known_high_watermark(&self) -> i64 {
+        Log::known_high_watermark(self)
+    }
+
+    fn evict_outside_window(&self) {
+        Log::evict_outside_window(self);
+    }
+
+    fn call_watchers(&self) {
+        Log::call_watchers(self);
+    }
+}
