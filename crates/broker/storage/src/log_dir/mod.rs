@@ -2,35 +2,12 @@
 //!
 //! The [introduction](crate#threads) of the crate lists the threads.
 
-mod broker_epoch;
-mod checkpoint;
-mod cleaned_offsets;
-mod close;
-mod delete;
-mod destager;
-mod erasures;
-mod former_logs;
-mod full_disk;
-mod futures;
-mod health;
-mod high_watermarks;
-mod history;
-mod listener;
-mod lost_records;
-mod open;
+mod destage;
+mod lifecycle;
 mod options;
-mod quarantine;
-mod rebuilds;
-mod report;
-mod retention;
-mod salvage;
-mod saved;
-mod suspects;
-mod truncate;
-mod unopened;
-mod usage;
-mod watch;
-mod wipes;
+mod partitions;
+mod status;
+mod strays;
 mod witness;
 
 use std::path::Path;
@@ -39,23 +16,23 @@ use std::sync::Arc;
 use host::FileLock;
 use host::threads::{JoinHandle, Mutex, RwLock};
 
-pub use close::recover;
-pub use history::History;
-pub use open::{LOCK_FILE, lock};
+pub use lifecycle::close::recover;
+pub use lifecycle::open::{LOCK_FILE, lock};
+pub use lifecycle::report::RecoveryReport;
 pub use options::LogDirOptions;
-pub use report::RecoveryReport;
-pub use truncate::FullTruncation;
-pub use usage::LogDirUsage;
+pub use partitions::history::History;
+pub use partitions::truncate::FullTruncation;
+pub use status::usage::LogDirUsage;
 
 use crate::context::Context;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
 use crate::journal::{self, Journal};
 use crate::log::{Log, LogConfig};
-use broker_epoch::BrokerEpoch;
-use delete::UnfinishedDeletions;
-use destager::request_journal_for_logs;
-use quarantine::Quarantine;
+use destage::destager::request_journal_for_logs;
+use lifecycle::broker_epoch::BrokerEpoch;
+use partitions::delete::UnfinishedDeletions;
+use strays::quarantine::Quarantine;
 
 /// An open log directory, locked against other processes.
 ///

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::LogDir;
 use crate::error::StorageError;
 use crate::journal::Lsn;
 use crate::log::{Log, RetentionPlan};
+use crate::log_dir::LogDir;
 
 /// A log and its expired segments.
 type Planned = (Arc<Log>, RetentionPlan);

@@ -2,7 +2,7 @@
 
 use meter::HistogramReading;
 
-use super::LogDir;
+use crate::log_dir::LogDir;
 
 /// Journal and memory usage of a log directory, in bytes, and the duration of journal writes.
 #[derive(Clone, Debug)]

@@ -35,7 +35,7 @@ pub(super) struct Salvage<'a> {
 }
 
 impl<'a> Salvage<'a> {
-    pub(super) fn open(disk: &dyn Disk, path: &Path, erased: &'a ErasedRecords) -> io::Result<Salvage<'a>> {
+    pub(crate) fn open(disk: &dyn Disk, path: &Path, erased: &'a ErasedRecords) -> io::Result<Salvage<'a>> {
         let file = disk.open(path, OpenMode::Read)?;
         let (len, window, has_erased) = (file.len()?, Vec::new(), false);
         Ok(Salvage {
@@ -63,7 +63,7 @@ impl<'a> Salvage<'a> {
     }
 
     /// Writes the remaining records to an empty file. Returns the number of undecodable bytes.
-    pub(super) fn copy_to(mut self, copy: &dyn File) -> io::Result<u64> {
+    pub(crate) fn copy_to(mut self, copy: &dyn File) -> io::Result<u64> {
         let (mut kept, mut written) = (Vec::new(), 0);
         while self.position < self.len {
             self.advance(|batch| kept.extend_from_slice(batch))?;

@@ -11,10 +11,10 @@ use host::Disk;
 use host::threads::Mutex;
 use protocol::Uuid;
 
-use super::LogDir;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, load_whole, names, partition_metadata, store_whole};
 use crate::log::Log;
+use crate::log_dir::LogDir;
 use crate::segment::Segment;
 
 const NOTE: &str = "yeoul.cut";
@@ -24,7 +24,7 @@ const KEEP_MS: i64 = 7 * 24 * HOUR_MS;
 const HOUR_MS: i64 = 3_600_000;
 
 /// All quarantined records of a log directory.
-pub(super) struct Quarantine {
+pub(crate) struct Quarantine {
     disk: Arc<dyn Disk>,
     records: Mutex<Vec<QuarantinedRecords>>,
 }
@@ -130,12 +130,12 @@ impl LogDir {
 }
 
 impl Quarantine {
-    pub(super) fn new(disk: Arc<dyn Disk>) -> Quarantine {
+    pub(crate) fn new(disk: Arc<dyn Disk>) -> Quarantine {
         Quarantine { disk, records: Mutex::default() }
     }
 
     /// Adds a stray directory that a start has found. Returns `false` if it has no quarantined records.
-    pub(super) fn adopt(&self, dir: &Path) -> bool {
+    pub(crate) fn adopt(&self, dir: &Path) -> bool {
         let Some(records) = self.load_note(dir) else { return false };
         if !records.is_replaced {
             tracing::warn!(dir = %dir.display(), "this directory has committed records that a replica had to truncate");
@@ -167,7 +167,7 @@ impl Quarantine {
     }
 
     /// Removes the oldest quarantined records, because the disk is full. Returns whether there were any.
-    pub(super) fn give_up_oldest(&self) -> bool {
+    pub(crate) fn give_up_oldest(&self) -> bool {
         let mut all = self.records.lock();
         let oldest = (0..all.len()).min_by_key(|index| all[*index].lagged_ms);
         oldest.is_some_and(|index| self.remove(&all.remove(index), "the disk is full"))

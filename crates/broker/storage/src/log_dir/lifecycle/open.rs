@@ -11,13 +11,8 @@ use host::{DirEntry, Disk, FileLock, HashMap, HashSet, Host};
 use protocol::Uuid;
 
 use super::broker_epoch::{self, BrokerEpoch};
-use super::destager::Destager;
-use super::futures::copied_partition;
 use super::lost_records::find_lost_records;
-use super::quarantine::Quarantine;
-use super::rebuilds::rebuild_indexes;
 use super::unopened::{INCOMPLETE, incomplete};
-use super::{LogDir, LogDirOptions, RecoveryReport, delete, is_partition, saved};
 use crate::cleaner;
 use crate::context::{Context, FLUSHING_THREADS, MEMORY_THREADS, Offsets, SpaceLimits, UnopenedLog};
 use crate::error::{LostRecords, StorageError};
@@ -27,6 +22,13 @@ use crate::files::{
 };
 use crate::journal::{self, FoundJournal, JournalParts, ReadEntry};
 use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules};
+use crate::log_dir::destage::destager::Destager;
+use crate::log_dir::partitions::delete;
+use crate::log_dir::partitions::futures::copied_partition;
+use crate::log_dir::partitions::rebuilds::rebuild_indexes;
+use crate::log_dir::strays::quarantine::Quarantine;
+use crate::log_dir::strays::saved;
+use crate::log_dir::{LogDir, LogDirOptions, RecoveryReport, is_partition};
 
 /// Interval between progress messages of a long recovery.
 const PROGRESS: Duration = Duration::from_secs(1);
@@ -46,7 +48,7 @@ struct JournalContent {
 }
 
 /// Logs by partition.
-pub(super) type Logs = RwLock<HashMap<TopicPartition, Arc<Log>>>;
+pub(crate) type Logs = RwLock<HashMap<TopicPartition, Arc<Log>>>;
 
 /// What the journal and the checkpoint files say about all logs.
 struct Opening<'a> {

@@ -1,7 +1,7 @@
 //! Hands out the segments that may be damaged, for a scan.
 
-use super::LogDir;
 use crate::log::Scan;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Returns the check of a segment in which a reader has met damage. Never blocks.

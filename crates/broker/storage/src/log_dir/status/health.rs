@@ -1,7 +1,7 @@
 //! Tells the broker whether a log directory is online, and whether it accepts appends.
 
-use super::LogDir;
 use crate::error::StorageError;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Returns the failure that took the directory offline, or `None` if it is online.
@@ -25,7 +25,7 @@ impl LogDir {
         self.context.essential_refusal()
     }
 
-    pub(super) fn check_online(&self) -> Result<(), StorageError> {
+    pub(crate) fn check_online(&self) -> Result<(), StorageError> {
         self.failure().map_or(Ok(()), Err)
     }
 }

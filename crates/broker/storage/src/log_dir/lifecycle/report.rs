@@ -50,7 +50,7 @@ impl RecoveryReport {
         !self.clean && self.logs > 0 && has_traces
     }
 
-    pub(super) fn add(&mut self, partition: &TopicPartition, log: &LogRecovery) {
+    pub(crate) fn add(&mut self, partition: &TopicPartition, log: &LogRecovery) {
         for conflict in &log.conflicts {
             let (lost, offsets) = match conflict {
                 Conflict::Replaced(offsets) => (&mut self.lost_records.replaced, offsets),

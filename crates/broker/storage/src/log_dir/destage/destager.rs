@@ -7,12 +7,12 @@ use host::threads::uptime;
 
 use super::checkpoint::checkpoint;
 use super::full_disk::free_space;
-use super::quarantine::Quarantine;
-use super::{LogDir, LogDirOptions};
 use crate::context::{CheckpointWaiter, Context, Todo};
 use crate::error::StorageError;
 use crate::journal;
 use crate::log::Log;
+use crate::log_dir::strays::quarantine::Quarantine;
+use crate::log_dir::{LogDir, LogDirOptions};
 use crate::pacing::WriteThrottle;
 
 /// Delay before a retry.
@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_secs(1);
 const JOURNAL_BYTES_PER_LOG: u64 = 12 * 1024;
 
 /// Lets the journal grow with the number of logs. This must precede a long checkpoint, because a ring that has wrapped gains no space.
-pub(super) fn request_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) {
+pub(crate) fn request_journal_for_logs(context: &Context<Log>, options: &LogDirOptions) {
     if needs_journal_for_logs(context, options) {
         context.work.has_many_logs();
     }
@@ -69,7 +69,7 @@ impl Turn {
 }
 
 /// State of the destage thread.
-pub(super) struct Destager {
+pub(crate) struct Destager {
     context: Arc<Context<Log>>,
     options: LogDirOptions,
     quarantine: Arc<Quarantine>,
@@ -84,7 +84,7 @@ pub(super) struct Destager {
 }
 
 impl Destager {
-    pub(super) fn new(dir: &LogDir) -> Destager {
+    pub(crate) fn new(dir: &LogDir) -> Destager {
         let checkpointed = dir.context.host.clock.monotonic();
         Destager {
             context: dir.context.clone(),
@@ -99,7 +99,7 @@ impl Destager {
     }
 
     /// Runs the thread until the directory is closed or goes offline.
-    pub(super) fn run(mut self) {
+    pub(crate) fn run(mut self) {
         request_journal_for_logs(&self.context, &self.options);
         while self.context.health.failure().is_none() {
             let turn = if self.failing {

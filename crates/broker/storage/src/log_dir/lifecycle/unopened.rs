@@ -3,16 +3,16 @@
 use std::io;
 use std::path::Path;
 
-use super::LogDir;
 use crate::context::UnopenedLog;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, clean_shutdown, names};
+use crate::log_dir::LogDir;
 
 /// A log with this file lacks acknowledged records, so no start opens it. The file has the batches that the journal held.
 pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
 
 /// Returns the error for a log with the file [`INCOMPLETE`].
-pub(super) fn incomplete(path: &Path) -> StorageError {
+pub(crate) fn incomplete(path: &Path) -> StorageError {
     let reason = "the log lacks acknowledged records, and the .saved files have its later batches. To give these up, also move this file \
                   out of the log directory";
     StorageError::io(path, io::Error::new(io::ErrorKind::UnexpectedEof, reason))
@@ -44,7 +44,7 @@ impl LogDir {
 
     /// Returns an error if the partition has files here that could not be opened. It is `OtherTopic` if they have another topic id.
     /// [`rename_strays`](LogDir::rename_strays) then also removes their offsets from the checkpoints, which a new log must not inherit.
-    pub(super) fn check_unopened(&self, id: &TopicIdPartition) -> Result<(), StorageError> {
+    pub(crate) fn check_unopened(&self, id: &TopicIdPartition) -> Result<(), StorageError> {
         let unopened = self.context.unopened.read();
         let Some(log) = unopened.get(&id.topic_partition()) else { return Ok(()) };
         if log.topic_id.is_none_or(|topic_id| topic_id == id.topic_id) {
@@ -54,7 +54,7 @@ impl LogDir {
     }
 
     /// Forgets partitions that could not be opened, after `remove_dir` has moved their directories away.
-    pub(super) fn remove_unopened(
+    pub(crate) fn remove_unopened(
         &self,
         partitions: &[TopicPartition],
         remove_dir: impl Fn(&Path) -> Result<(), StorageError>,

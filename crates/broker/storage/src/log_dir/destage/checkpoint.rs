@@ -15,7 +15,7 @@ const PARALLEL_LOGS_MIN: usize = 512;
 
 /// Writes all batches that are durable now to the segments, and frees their part of the journal. If a log fails, all logs stay dirty
 /// and the journal is not freed.
-pub(super) fn checkpoint(context: &Context<Log>, throttle: &mut WriteThrottle) -> Result<(), StorageError> {
+pub(crate) fn checkpoint(context: &Context<Log>, throttle: &mut WriteThrottle) -> Result<(), StorageError> {
     if let Some(error) = context.health.failure() {
         // The next start needs the journal.
         return Err(error);

@@ -1,6 +1,6 @@
 //! Lets the broker call the watchers of the logs on its own thread.
 
-use super::LogDir;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Sets a function that is called after each change of high watermarks or outcomes. It must not block, and must cause another thread

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use protocol::Uuid;
 use protocol::records::ErasedRecords;
 
-use super::LogDir;
 use crate::context::ErasedTopic;
 use crate::log::ErasureError;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Replaces the erased records, by topic id. They apply to all later reads and copies, also in logs that do not exist yet.

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use host::DirEntry;
 
-use super::LogDir;
-use super::delete::{STRAY, unique_name};
 use crate::error::StorageError;
 use crate::files::{names, partition_metadata};
 use crate::log::Log;
+use crate::log_dir::LogDir;
+use crate::log_dir::partitions::delete::{STRAY, unique_name};
 
 /// Returns whether recovery has saved batches in this file.
-pub(super) fn is_saved(entry: &DirEntry) -> bool {
+pub(crate) fn is_saved(entry: &DirEntry) -> bool {
     names::offset_in(&entry.name, names::SAVED).is_some()
 }
 
 impl LogDir {
     /// Moves the saved files of a log to a new stray directory, unless the disk is full. Returns the directory that has them.
-    pub(super) fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
+    pub(crate) fn move_saved_files(&self, log: &Log) -> Result<PathBuf, StorageError> {
         let moved = match self.move_to_stray(log) {
             Err(error) if error.is_disk_full() && self.context.free_space_for_small_file() => self.move_to_stray(log),
             moved => moved,

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use host::Disk;
 use protocol::Uuid;
 
-use super::LogDir;
 use crate::context::Offsets;
 use crate::error::StorageError;
 use crate::files::{FileError, clean_shutdown, load_whole, names, remove_if_there, store_whole};
+use crate::log_dir::LogDir;
 
 /// The broker epoch of an open log directory.
-pub(super) struct BrokerEpoch {
+pub(crate) struct BrokerEpoch {
     current: i64,
     /// The epoch that this process has written to the file.
     stored: i64,
@@ -23,7 +23,7 @@ pub(super) struct BrokerEpoch {
 }
 
 impl BrokerEpoch {
-    pub(super) fn new(found: Option<i64>) -> BrokerEpoch {
+    pub(crate) fn new(found: Option<i64>) -> BrokerEpoch {
         BrokerEpoch { current: found.unwrap_or(-1), stored: -1, can_lose_records: false }
     }
 }
@@ -37,7 +37,7 @@ fn incarnation_file_in(dir: &Path) -> PathBuf {
 }
 
 /// Returns the epoch of a broker that crashed. Removes it if the recovery can lose records.
-pub(super) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<Option<i64>, FileError> {
+pub(crate) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<Option<i64>, FileError> {
     let path = file_in(dir);
     match disk.exists(&path) {
         true if is_complete => Ok(clean_shutdown::load(disk, &path)?.flatten()),
@@ -140,7 +140,7 @@ impl LogDir {
     }
 
     /// Removes the stored epoch before a log acknowledges from memory.
-    pub(super) fn allow_loss_in_a_crash(&self) -> Result<(), StorageError> {
+    pub(crate) fn allow_loss_in_a_crash(&self) -> Result<(), StorageError> {
         let mut epoch = self.broker_epoch.lock();
         if !epoch.can_lose_records {
             remove_if_there(&*self.context.host.disk, &file_in(&self.context.dir))?;

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::LogDir;
 use crate::context::in_parallel;
 use crate::error::StorageError;
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::log::{AppendError, Log, finish_truncations};
+use crate::log_dir::LogDir;
 
 /// A request to empty a log, and to start it at the tier's end.
 pub struct FullTruncation {

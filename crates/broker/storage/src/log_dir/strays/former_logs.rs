@@ -9,9 +9,10 @@ use protocol::Uuid;
 use protocol::records::ErasedRecords;
 
 use super::salvage::Salvage;
-use super::{LogDir, delete};
 use crate::error::StorageError;
 use crate::files::{names, partition_metadata};
+use crate::log_dir::LogDir;
+use crate::log_dir::partitions::delete;
 
 /// A directory that is named after a partition of the topic.
 struct TopicDir {

@@ -11,36 +11,36 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::LogDir;
 use super::futures::copied_partition;
-use super::open::Logs;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, names};
 use crate::journal::{EntryKind, Lsn};
 use crate::log::Log;
+use crate::log_dir::LogDir;
+use crate::log_dir::lifecycle::open::Logs;
 
 /// The longest directory name in bytes.
 const NAME_BYTES_MAX: usize = 255;
 /// Suffix of the note of a deletion. Apache Kafka takes it for a deleted log.
 const NOTE: &str = "-pending-delete";
-/// Suffix of a stray partition directory. The broker removes it only if it has [quarantined records](super::quarantine).
-pub(super) const STRAY: &str = "-stray";
+/// Suffix of a stray partition directory. The broker removes it only if it has [quarantined records](crate::log_dir::strays::quarantine).
+pub(crate) const STRAY: &str = "-stray";
 
 /// The remaining work of deletions.
 #[derive(Default)]
-pub(super) struct UnfinishedDeletions {
+pub(crate) struct UnfinishedDeletions {
     /// The checkpoint files can still describe a deleted log. Without this, no other work remains.
     has_outdated_checkpoints: bool,
     /// The logs whose deletion is not in the journal.
-    pub(super) unjournaled: Vec<Arc<Log>>,
-    pub(super) notes: Vec<PathBuf>,
+    pub(crate) unjournaled: Vec<Arc<Log>>,
+    pub(crate) notes: Vec<PathBuf>,
     /// The directories that could not be renamed. A longer name can need disk space.
     unrenamed: Vec<PathBuf>,
 }
 
 impl UnfinishedDeletions {
     /// Notes that a log is gone. The caller adds the work that remains besides the checkpoint files.
-    pub(super) fn begin(&mut self) -> &mut UnfinishedDeletions {
+    pub(crate) fn begin(&mut self) -> &mut UnfinishedDeletions {
         self.has_outdated_checkpoints = true;
         self
     }
@@ -109,12 +109,12 @@ impl LogDir {
     }
 
     /// Returns the path that the note of a log's deletion has.
-    pub(super) fn note_of(&self, id: &TopicIdPartition) -> PathBuf {
+    pub(crate) fn note_of(&self, id: &TopicIdPartition) -> PathBuf {
         unique_name(&self.context.dir.join(id.dir_name()), &id.topic_id.0, NOTE)
     }
 
     /// Flushes the name of a note, and then frees the space of its files.
-    pub(super) fn empty_note(&self, note: &Path) -> Result<(), StorageError> {
+    pub(crate) fn empty_note(&self, note: &Path) -> Result<(), StorageError> {
         let disk = &*self.context.host.disk;
         let files = disk.sync_dir(&self.context.dir).and_then(|()| disk.list(note));
         let files = files.map_err(|source| StorageError::io(note, source))?;
@@ -123,7 +123,7 @@ impl LogDir {
     }
 
     /// Stores the unfinished deletions in the journal and in the checkpoint files, and removes their notes. Fails on a full disk.
-    pub(super) fn finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
+    pub(crate) fn finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
         if !unfinished.has_outdated_checkpoints {
             return Ok(());
         }
@@ -142,7 +142,7 @@ impl LogDir {
     }
 
     /// Does the same, but leaves the work for later if the disk is full.
-    pub(super) fn try_to_finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
+    pub(crate) fn try_to_finish_deletions(&self, unfinished: &mut UnfinishedDeletions) -> Result<(), StorageError> {
         match self.finish_deletions(unfinished) {
             Err(error) if error.is_disk_full() || matches!(error, StorageError::Failing(_)) => Ok(()),
             finished => finished,
@@ -150,7 +150,7 @@ impl LogDir {
     }
 
     /// Removes notes for good. After a power failure, they would hide the journal entries of new logs.
-    pub(super) fn remove_notes(&self, notes: &[PathBuf]) -> Result<(), StorageError> {
+    pub(crate) fn remove_notes(&self, notes: &[PathBuf]) -> Result<(), StorageError> {
         let disk = &*self.context.host.disk;
         for note in notes.iter().filter(|note| disk.exists(note)) {
             disk.remove_dir_all(note).map_err(|source| StorageError::io(note, source))?;
@@ -213,7 +213,7 @@ impl LogDir {
     }
 
     /// Renames the directory of the metadata log, so that the node copies the log again.
-    pub(super) fn set_metadata_log_aside(&self, dir: &Path) -> Result<(), StorageError> {
+    pub(crate) fn set_metadata_log_aside(&self, dir: &Path) -> Result<(), StorageError> {
         let stray = self.rename(dir, STRAY)?;
         self.context.work.name_added();
         tracing::warn!(dir = %stray.display(), "set the metadata log aside. Delete this directory when the node works again");
@@ -221,7 +221,7 @@ impl LogDir {
     }
 
     /// Renames a directory and schedules its removal.
-    pub(super) fn rename_and_remove(&self, dir: &Path, delay: Duration) -> Result<(), StorageError> {
+    pub(crate) fn rename_and_remove(&self, dir: &Path, delay: Duration) -> Result<(), StorageError> {
         let target = self.rename(dir, names::DELETED_DIR)?;
         self.context.work.name_added();
         self.context.remove_after(vec![target], delay);
@@ -239,7 +239,7 @@ impl LogDir {
 }
 
 /// Returns `TOPIC-P.<32 hexadecimal digits>` and the suffix. Truncates the topic if the name is too long.
-pub(super) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf {
+pub(crate) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf {
     let name = dir.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     // A copy that is deleted already has such a name.
     let name = copied_partition(&name).map_or_else(|| name.clone(), str::to_owned);
@@ -251,7 +251,7 @@ pub(super) fn unique_name(dir: &Path, bits: &[u8; 16], suffix: &str) -> PathBuf 
 }
 
 /// Returns the partition number if a directory is named after this topic, with or without a [unique](unique_name) ending.
-pub(super) fn partition_of(topic: &str, name: &str) -> Option<i32> {
+pub(crate) fn partition_of(topic: &str, name: &str) -> Option<i32> {
     let is_unique = names::is_deleted_dir(name) || is_stray(name) || copied_partition(name).is_some();
     let (named, number) = names::partition_in(if is_unique { name.rsplit_once('.')?.0 } else { name })?;
     let may_be_truncated = is_unique && name.len() == NAME_BYTES_MAX;
@@ -259,18 +259,18 @@ pub(super) fn partition_of(topic: &str, name: &str) -> Option<i32> {
 }
 
 /// Returns the partition of the note of a deletion.
-pub(super) fn noted_partition(name: &str) -> Option<TopicPartition> {
+pub(crate) fn noted_partition(name: &str) -> Option<TopicPartition> {
     let (topic, number) = names::partition_in(name.strip_suffix(NOTE)?.rsplit_once('.')?.0)?;
     Some(TopicPartition::new(topic, number))
 }
 
 /// Returns whether the directory is the note of a deletion.
-pub(super) fn is_note(name: &str) -> bool {
+pub(crate) fn is_note(name: &str) -> bool {
     name.ends_with(NOTE)
 }
 
 /// Returns whether the directory belongs to a stray partition.
-pub(super) fn is_stray(name: &str) -> bool {
+pub(crate) fn is_stray(name: &str) -> bool {
     name.ends_with(STRAY)
 }
 

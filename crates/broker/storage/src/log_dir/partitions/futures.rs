@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::LogDir;
 use super::delete::unique_name;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, TopicPartition, names, partition_metadata};
 use crate::log::{Log, LogConfig, LogFiles, Replay};
+use crate::log_dir::LogDir;
 
 /// Suffix of the directory of a copy.
 const FUTURE: &str = "-future";
@@ -120,7 +120,7 @@ impl LogDir {
     }
 
     /// Opens the files of a finished log.
-    pub(super) fn open_again(
+    pub(crate) fn open_again(
         &self,
         finished: &Log,
         id: TopicIdPartition,
@@ -146,7 +146,7 @@ impl LogDir {
 }
 
 /// Returns the partition name in the directory name of a copy, or `None` for other directories.
-pub(super) fn copied_partition(name: &str) -> Option<&str> {
+pub(crate) fn copied_partition(name: &str) -> Option<&str> {
     let (partition, unique) = name.strip_suffix(FUTURE)?.rsplit_once('.')?;
     let is_unique = unique.len() == 32 && unique.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_unique.then_some(partition)

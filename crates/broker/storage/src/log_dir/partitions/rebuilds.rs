@@ -15,7 +15,7 @@ const BYTES_PER_SECOND: f64 = 100e6;
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// Runs the thread.
-pub(super) fn rebuild_indexes(context: &Context<Log>) {
+pub(crate) fn rebuild_indexes(context: &Context<Log>) {
     let throttle = RefCell::new(Throttle::default());
     let on_progress = |bytes| {
         let wait = throttle.borrow_mut().note(uptime(), bytes, BYTES_PER_SECOND);

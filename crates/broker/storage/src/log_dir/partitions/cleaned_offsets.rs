@@ -1,15 +1,15 @@
 //! The cleaner's access to the ends of the cleaned parts of the logs.
 
-use super::LogDir;
 use crate::cleaner::CleanError;
 use crate::context::Offsets;
 use crate::error::StorageError;
 use crate::files::{TopicPartition, offset_checkpoint, remove_if_there};
 use crate::log::Log;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Assigns the loaded offsets to the opened logs. Removes those of logs whose deletion a crash has interrupted.
-    pub(super) fn note_cleaned_offsets(&self, stored: &Offsets) -> Result<(), StorageError> {
+    pub(crate) fn note_cleaned_offsets(&self, stored: &Offsets) -> Result<(), StorageError> {
         let of_log = |(partition, offset): (&TopicPartition, &i64)| Some((self.log(partition)?.id().clone(), *offset));
         let mut offsets = self.context.cleaned_offsets.lock();
         *offsets = stored.iter().filter_map(of_log).collect();

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use meter::HistogramReading;
 
-use super::LogDir;
 use crate::context::Context;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Logs an error if appends are waiting, and the journal or the segment writers have made no progress for some time. The broker calls this

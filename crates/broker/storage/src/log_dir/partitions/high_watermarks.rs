@@ -1,7 +1,7 @@
 //! Stores the high watermarks when the broker asks for it.
 
-use super::LogDir;
 use crate::error::StorageError;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Stores the high watermarks of all logs, if any has changed. Blocks on disk I/O.

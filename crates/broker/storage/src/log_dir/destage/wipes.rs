@@ -1,7 +1,7 @@
 //! Wipes the journal on request.
 
-use super::LogDir;
 use crate::error::StorageError;
+use crate::log_dir::LogDir;
 
 impl LogDir {
     /// Runs a checkpoint, and overwrites all journal entries from before this call with zeroes. Appends continue. Blocks on disk I/O.

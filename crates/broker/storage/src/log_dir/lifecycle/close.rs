@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use host::Host;
 
-use super::checkpoint::checkpoint;
-use super::full_disk::free_space;
-use super::{LogDir, LogDirOptions, RecoveryReport};
 use crate::context::in_parallel;
 use crate::error::StorageError;
 use crate::files::clean_shutdown;
 use crate::journal;
 use crate::log::Log;
+use crate::log_dir::destage::checkpoint::checkpoint;
+use crate::log_dir::destage::full_disk::free_space;
+use crate::log_dir::{LogDir, LogDirOptions, RecoveryReport};
 use crate::pacing::WriteThrottle;
 
 impl LogDir {
@@ -74,7 +74,7 @@ impl LogDir {
     }
 
     /// Stops all threads. If `drain` is set, the journal thread first writes all queued entries.
-    pub(super) fn stop_threads(&self, drain: bool) {
+    pub(crate) fn stop_threads(&self, drain: bool) {
         // The segment writers pass some of their batches to the journal.
         self.context.memory_writers.stop(drain);
         self.context.segment_writers.stop(drain);
