@@ -139,7 +139,7 @@ fn an_erasure_waits_for_a_log_that_is_being_saved_and_changes_no_linked_segment(
 
 #[sim::test]
 fn saved_batches_lose_only_their_undecodable_bytes() {
-    let old = include_bytes!("../../../../base/protocol/tests/fixtures/old-formats/00000000000000000000.log");
+    let old = include_bytes!("../../../../../base/protocol/tests/fixtures/old-formats/00000000000000000000.log");
     let (disk, dir) = start();
     let (batches, large) = (read_all(&fill(&dir, &id("t", 0)), 0), batch(1, 1, 1_100_000));
     let path = Path::new("/data/t-0").join(names::of_offset(20, names::SAVED));

@@ -12,7 +12,8 @@ use crate::compaction_support::*;
 use crate::support::{DIR, NOW_MS, id, read_all};
 
 /// Messages of each kind, at offsets 0 to 15.
-const SEGMENT: &[u8] = include_bytes!("../../../../base/protocol/tests/fixtures/old-formats/00000000000000000000.log");
+const SEGMENT: &[u8] =
+    include_bytes!("../../../../../base/protocol/tests/fixtures/old-formats/00000000000000000000.log");
 const END: i64 = 16;
 const FIRST_MS: i64 = 1_500_000_000_000;
 
@@ -121,6 +122,6 @@ fn a_copy_of_old_messages_has_the_same_offsets() {
 #[sim::test]
 fn old_messages_are_exported_unchanged() {
     let running = RunningLog::open(&disk(), 2, NOW_MS, settings());
-    let export = |offsets| crate::exports::export(&running.log, offsets).unwrap().0;
+    let export = |offsets| super::exports::export(&running.log, offsets).unwrap().0;
     assert_eq!([export(0..4), export(4..END)].concat(), SEGMENT);
 }

@@ -1,0 +1,6 @@
+//! Compaction, also with crashes, damage and truncations.
+
+mod cleaning;
+mod crashes;
+mod damage;
+mod unclean_elections;

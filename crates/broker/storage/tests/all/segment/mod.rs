@@ -1,0 +1,4 @@
+//! A single segment and its files.
+
+mod model;
+mod power_loss;
