@@ -4,6 +4,23 @@
 //! memory, in its *tail*. Older batches are in [segments](segment), next to the small [`files`] that Kafka also has. The crate knows neither
 //! requests nor tokio. An append never blocks on the disk, and a function that can block says so.
 //!
+//! # Layers
+//! A folder uses only lower numbers, and adds no methods to their types. It names their items by folder, never through the
+//! re-exports of this file. `server/tests/all/layers.rs` checks these rules.
+//!
+//! | layer | folder | contents |
+//! |---|---|---|
+//! | 1 | [`files`] | names and formats of the small files, and the ids of partitions |
+//! | 2 | `pacing` | how fast background work may use the disk |
+//! | 3 | [`producers`] | sequence numbers and open transactions (pure) |
+//! | 4 | [`segment`] | one segment with its indexes: reads, writes and recovery |
+//! | 5 | `error` | the error that all higher layers return |
+//! | 6 | `journal` | the write-ahead log of all partitions |
+//! | 7 | `context` | what logs share: memory, work queues, checkpoint files, health |
+//! | 8 | `log` | one partition: appends, reads, flushes and truncations |
+//! | 9 | `log_dir` | all logs of a disk: start, shutdown, threads and deletions |
+//! | 10 | `cleaner` | compaction |
+//!
 //! # The life of a batch
 //!
 //! ```text
