@@ -44,7 +44,9 @@ impl<L: Member> Context<L> {
     pub(crate) fn store_without_deleted(&self, offsets: &mut CleanedOffsets) -> Result<(), StorageError> {
         let mut kept = offsets.clone();
         kept.retain(|id, _| self.has_log(id));
-        self.store_cleaned_offsets(&kept).map(|()| *offsets = kept)
+        self.store_cleaned_offsets(&kept)?;
+        *offsets = kept;
+        Ok(())
     }
 
     fn has_log(&self, id: &TopicIdPartition) -> bool {

@@ -24,7 +24,8 @@ impl Health {
     /// Stores the first failure and returns the callbacks. Returns `None` for later failures.
     fn fail(&self, error: &StorageError) -> Option<Vec<Callback>> {
         let mut callbacks = self.callbacks.lock();
-        self.failure.set(error.clone()).ok().map(|()| std::mem::take(&mut *callbacks))
+        self.failure.set(error.clone()).ok()?;
+        Some(std::mem::take(&mut *callbacks))
     }
 
     pub(crate) fn add(&self, callback: Callback) {

@@ -42,7 +42,7 @@ impl<L: Member> Context<L> {
             return Ok(());
         }
         let of = |log: &L| current.get(&log.id().topic_partition()).copied().unwrap_or(0);
-        self.store_offsets(offset_checkpoint::HIGH_WATERMARK, of, |_| true)?;
+        self.store_offsets(offset_checkpoint::HIGH_WATERMARK, of)?;
         self.note_high_watermarks(current);
         Ok(())
     }

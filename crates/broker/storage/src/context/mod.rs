@@ -1,7 +1,7 @@
 //! What the logs of a directory share: the journal, the memory budget, the queues of the threads, the checkpoint files,
 //! and the health of the disk.
 //!
-//! A log holds its [`Context`], and the context holds all logs. [`Member`] lists every call that leads back up to a log.
+//! A log holds its [`Context`], and the context holds all logs. [`Member`] lists its calls back to a log.
 
 mod announcer;
 mod budget;

@@ -38,22 +38,16 @@ impl<L: Member> Context<L> {
     /// Stores the recovery points and log start offsets of all logs. They are on disk when this returns.
     pub(crate) fn store_recovery_points(&self) -> Result<(), StorageError> {
         let _guard = self.checkpointing.lock();
-        self.store_offsets(offset_checkpoint::RECOVERY_POINT, L::recovery_point, |_| true)?;
+        self.store_offsets(offset_checkpoint::RECOVERY_POINT, L::recovery_point)?;
         // Limit the start to the recovery point: the journal still holds a newer log start offset.
         let start = |log: &L| log.local_log_start_offset().min(log.recovery_point());
-        self.store_offsets(offset_checkpoint::LOG_START, start, |_| true)
+        self.store_offsets(offset_checkpoint::LOG_START, start)
     }
 
-    pub(super) fn store_offsets(
-        &self,
-        name: &str,
-        offset: impl Fn(&L) -> i64,
-        wanted: impl Fn(&L) -> bool,
-    ) -> Result<(), StorageError> {
+    pub(super) fn store_offsets(&self, name: &str, offset: impl Fn(&L) -> i64) -> Result<(), StorageError> {
         let mut offsets = self.unopened_offsets(name);
         let logs = self.all_logs();
-        let known = logs.iter().filter(|log| wanted(log));
-        offsets.extend(known.map(|log| (log.id().topic_partition(), offset(log))));
+        offsets.extend(logs.iter().map(|log| (log.id().topic_partition(), offset(log))));
         offsets.sort_by(|(a, _), (b, _)| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let entries = offsets.iter().map(|(log, offset)| (&*log.topic, log.partition, *offset));
         let path = self.dir.join(name);

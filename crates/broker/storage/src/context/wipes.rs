@@ -33,6 +33,11 @@ impl WipeSchedule {
 
     /// Returns whether a wipe must begin now.
     pub(crate) fn take_due(&mut self, now: Duration) -> bool {
-        self.due.take_if(|due| *due <= now).inspect(|_| self.earliest = now + INTERVAL).is_some()
+        let is_due = self.due.is_some_and(|due| due <= now);
+        if is_due {
+            self.due = None;
+            self.earliest = now + INTERVAL;
+        }
+        is_due
     }
 }

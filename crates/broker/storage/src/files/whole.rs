@@ -100,5 +100,8 @@ fn write(
 }
 
 fn sync_parent(disk: &dyn Disk, path: &Path) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| disk.sync_dir(directory))
+    if let Some(directory) = path.parent() {
+        disk.sync_dir(directory)?;
+    }
+    Ok(())
 }

@@ -80,7 +80,9 @@ impl Journal {
     }
 
     fn make_offer(&self) {
-        self.offer.get().inspect(|offer| offer());
+        if let Some(offer) = self.offer.get() {
+            offer();
+        }
     }
 }
 

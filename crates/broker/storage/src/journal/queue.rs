@@ -62,7 +62,10 @@ impl Queue {
         if let Some(error) = &self.refusal {
             return Err(error.clone());
         }
-        self.disk_full.as_ref().filter(|_| !is_essential).map_or(Ok(()), |error| Err(error.clone()))
+        match &self.disk_full {
+            Some(error) if !is_essential => Err(error.clone()),
+            _ => Ok(()),
+        }
     }
 
     /// Returns whether the journal's thread can sleep.

@@ -179,7 +179,9 @@ impl LogDir {
         let is_new = !disk.exists(dir);
         if let Err(source) = make() {
             // The broker may create the log in another directory next, and a partition must have only one folder.
-            let _ = is_new.then(|| disk.remove_dir_all(dir));
+            if is_new {
+                let _ = disk.remove_dir_all(dir);
+            }
             return Err(StorageError::io(dir, source));
         }
         if dir.ends_with(names::METADATA_DIR) {

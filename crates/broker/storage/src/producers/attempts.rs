@@ -70,7 +70,9 @@ impl Attempt {
     /// Notes a batch that this one holds back. kafka-python keeps its epoch when a batch has used up its retries.
     fn note_held(&mut self, batch: &BatchHeader) -> Order {
         if batch.producer_epoch == self.epoch {
-            self.restarts += u8::from(!is_sequence_after(batch.base_sequence, self.latest_sequence));
+            if !is_sequence_after(batch.base_sequence, self.latest_sequence) {
+                self.restarts += 1;
+            }
             self.latest_sequence = batch.base_sequence;
         }
         if self.restarts < RESTARTS_MAX {

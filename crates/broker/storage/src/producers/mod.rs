@@ -237,7 +237,9 @@ impl Producers {
 
     /// Frees the place of the producer's oldest batch, if this is that batch.
     pub(crate) fn abandon_attempt(&mut self, batch: &BatchHeader) {
-        self.attempts.iter_mut().for_each(|attempts| attempts.abandon(batch));
+        if let Some(attempts) = &mut self.attempts {
+            attempts.abandon(batch);
+        }
     }
 
     fn end_waits(&mut self, producer_id: i64) {
@@ -276,7 +278,10 @@ impl Producers {
         uptime_ms: i64,
     ) -> Result<Option<VerificationGuard>, ProducerError> {
         let is_open = self.is_open_in_epoch(write.producer_id, write.epoch)?;
-        Ok((!is_open).then(|| self.verifications.get_or_insert_default().begin(write, uptime_ms)))
+        if is_open {
+            return Ok(None);
+        }
+        Ok(Some(self.verifications.get_or_insert_default().begin(write, uptime_ms)))
     }
 
     /// Checks that the transaction has not ended since [`begin_verification`](Self::begin_verification) returned `guard`.
@@ -393,7 +398,9 @@ impl Producers {
         if let Some(verifications) = &mut self.verifications {
             verifications.expire(uptime_ms, expiration_ms);
         }
-        self.attempts.iter_mut().for_each(|attempts| attempts.expire(uptime_ms, expiration_ms));
+        if let Some(attempts) = &mut self.attempts {
+            attempts.expire(uptime_ms, expiration_ms);
+        }
         self.expire_old(uptime_ms, expiration_ms, i64::MAX)
     }
 

@@ -135,7 +135,10 @@ impl Pages {
     pub fn read_ahead(&self, positions: &Range<u64>, has_waited: bool) -> Option<impl FnOnce() + Send + use<>> {
         let block_bytes = self.cold_reads.block_bytes;
         let is_due = has_waited || positions.start.next_multiple_of(block_bytes) < positions.end;
-        let queue = (is_due && self.is_loaded(positions)).then(|| self.cold_reads.join_read_ahead())??;
+        if !is_due || !self.is_loaded(positions) {
+            return None;
+        }
+        let queue = self.cold_reads.join_read_ahead()?;
         let (pages, start) = (self.clone(), positions.end);
         Some(move || {
             let _first = queue.lock();

@@ -275,7 +275,9 @@ impl Segment {
             }
             neighbors.pass(&header);
             recovery.batches += 1;
-            recovery.damaged_batches += u64::from(is_damaged);
+            if is_damaged {
+                recovery.damaged_batches += 1;
+            }
         }
         recovery.verified_bytes = self.size() - start;
         Ok(recovery)

@@ -28,7 +28,9 @@ pub(crate) fn checkpoint(context: &Context<Log>, throttle: &mut WriteThrottle) -
     let named = flushed.and_then(|()| sync_names(context, names_unsynced));
     let done = named.and_then(|()| finish_checkpoint(context, up_to));
     if done.is_err() {
-        dirty.iter().for_each(Log::mark_dirty);
+        for log in &dirty {
+            log.mark_dirty();
+        }
         context.work.with(|todo| todo.names_unsynced |= names_unsynced);
     }
     context.announcer.announce();

@@ -37,7 +37,7 @@ fn incarnation_file_in(dir: &Path) -> PathBuf {
 }
 
 /// Returns the epoch of a broker that crashed. Removes it if the recovery can lose records.
-pub(crate) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<Option<i64>, FileError> {
+pub(super) fn recover(disk: &dyn Disk, dir: &Path, is_complete: bool) -> Result<Option<i64>, FileError> {
     let path = file_in(dir);
     match disk.exists(&path) {
         true if is_complete => Ok(clean_shutdown::load(disk, &path)?.flatten()),

@@ -24,8 +24,12 @@ impl LogDir {
     /// appends, but the directory stays locked until it is dropped. No record is lost, because the next start recovers.
     pub fn close(&self) -> Result<(), StorageError> {
         let logs = self.context.all_logs();
-        logs.iter().for_each(Log::complete_truncation);
-        logs.iter().for_each(|log| log.close());
+        for log in &logs {
+            log.complete_truncation();
+        }
+        for log in &logs {
+            log.close();
+        }
         drop(self.context.repairing.lock());
         if self.failure().is_none() && self.refusal().is_some() {
             // The disk was full. It can have free space now that the destage thread does not know about yet.

@@ -523,7 +523,9 @@ fn open_journal(
     let io_error = |source| StorageError::io(path, source);
     let mut found = FoundJournal::read(disk, path)?;
     let journal = found.as_mut().map(|found| take_content(found, entries));
-    journal.as_ref().map_or(Ok(()), |journal| check_lost_records(path, options, &journal.lost_records))?;
+    if let Some(journal) = &journal {
+        check_lost_records(path, options, &journal.lost_records)?;
+    }
     let has_no_gap = journal.as_ref().is_some_and(|journal| journal.lost_records == LostRecords::default());
     let is_complete = has_no_gap && options.accepted_lost_records == 0;
     let crashed_epoch = broker_epoch::recover(disk, path, is_complete)?;

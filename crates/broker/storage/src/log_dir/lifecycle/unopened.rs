@@ -12,7 +12,7 @@ use crate::log_dir::LogDir;
 pub(super) const INCOMPLETE: &str = "incomplete.log.saved";
 
 /// Returns the error for a log with the file [`INCOMPLETE`].
-pub(crate) fn incomplete(path: &Path) -> StorageError {
+pub(super) fn incomplete(path: &Path) -> StorageError {
     let reason = "the log lacks acknowledged records, and the .saved files have its later batches. To give these up, also move this file \
                   out of the log directory";
     StorageError::io(path, io::Error::new(io::ErrorKind::UnexpectedEof, reason))
@@ -29,7 +29,8 @@ impl LogDir {
         let UnopenedLog { dir, error, .. } = &log;
         // The node cannot start without its metadata log, and the error of the start names the remedy.
         if dir.ends_with(names::METADATA_DIR) {
-            return drop(self.context.unopened.write().insert(partition, log));
+            self.context.unopened.write().insert(partition, log);
+            return;
         }
         tracing::error!(
             %partition, dir = %dir.display(), %error,

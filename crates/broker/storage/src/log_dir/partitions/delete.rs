@@ -87,14 +87,18 @@ impl LogDir {
         let unfinished = deletions.begin();
         let mut outcome = Ok(());
         for log in deleted {
-            unfinished.unjournaled.extend((!is_journaled).then(|| log.clone()));
+            if !is_journaled {
+                unfinished.unjournaled.push(log.clone());
+            }
             let renamed = log.delete(|| match is_journaled {
                 true => self.rename_and_remove(log.dir(), delay(log)),
                 false => self.rename_to_note(log, unfinished),
             });
             // Checkpoints must store the recovery point as long as a crash can bring the log back.
             logs.write().remove(&log.id().topic_partition());
-            unfinished.unrenamed.extend(renamed.is_err().then(|| log.dir().to_owned()));
+            if renamed.is_err() {
+                unfinished.unrenamed.push(log.dir().to_owned());
+            }
             outcome = outcome.and(renamed);
         }
         outcome.and_then(|()| self.try_to_finish_deletions(&mut deletions))

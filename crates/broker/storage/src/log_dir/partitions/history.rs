@@ -92,7 +92,9 @@ impl History {
         let written = segment.log_file()?.write_all_at(batch, segment.append(header, INDEX_INTERVAL_BYTES));
         written.map_err(|source| StorageError::io(&self.dir.path, source))?;
         let marker = header.is_control().then(|| read_end_txn(batch).ok().flatten()).flatten();
-        self.producers.record(header, marker).into_iter().for_each(|aborted| segment.append_aborted(aborted));
+        if let Some(aborted) = self.producers.record(header, marker) {
+            segment.append_aborted(aborted);
+        }
         self.producers.high_watermark_moved(header.next_offset());
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         Ok(())

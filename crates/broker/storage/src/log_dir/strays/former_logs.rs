@@ -44,9 +44,13 @@ impl LogDir {
             let done = match names::is_deleted_dir(&found.name) {
                 true => self.remove_deleted(&dir, delete::is_note(&found.name)),
                 false => self.may_have_id(&dir, topic_id).and_then(|is_of_topic| {
-                    strays.extend(delete::is_stray(&found.name).then(|| dir.clone()));
-                    let erased = erased.get(&found.partition).filter(|_| is_of_topic);
-                    erased.map_or(Ok(()), |erased| self.erase_in_dir(&dir, &found, erased))
+                    if delete::is_stray(&found.name) {
+                        strays.push(dir.clone());
+                    }
+                    match erased.get(&found.partition) {
+                        Some(erased) if is_of_topic => self.erase_in_dir(&dir, &found, erased),
+                        _ => Ok(()),
+                    }
                 }),
             };
             outcome =
@@ -116,7 +120,9 @@ impl LogDir {
             .iter()
             .filter(|file| file.name.contains(part))
             .partition(|file| file.name.ends_with(names::TEMPORARY));
-        unfinished.iter().try_for_each(|file| disk.remove_file(&dir.join(&file.name)))?;
+        for file in &unfinished {
+            disk.remove_file(&dir.join(&file.name))?;
+        }
         let mut bases = Vec::from_iter(files.iter().filter_map(|file| names::offset_in(&file.name, names::LOG)));
         bases.sort_unstable();
         for file in complete.into_iter().filter(|file| may_contain(&file.name, &bases, erased)) {
@@ -137,7 +143,11 @@ impl LogDir {
             let undecodable_bytes = Salvage::open(disk, &path, erased)?.copy_to(&*copy)?;
             copy.sync_data()?;
             let indexes = files.iter().filter(|it| is_index_of(&file.name, &it.name)).map(|it| dir.join(&it.name));
-            indexes.filter(|index| disk.exists(index)).try_for_each(|index| disk.remove_file(&index))?;
+            for index in indexes {
+                if disk.exists(&index) {
+                    disk.remove_file(&index)?;
+                }
+            }
             disk.sync_dir(dir)?;
             disk.rename(&temporary, &path)?;
             tracing::info!(path = %path.display(), undecodable_bytes, "removed erased records and undecodable bytes from a file");

@@ -79,7 +79,9 @@ impl<'a> Salvage<'a> {
     /// Passes the next batch to `keep`, or skips one byte if no valid batch starts here.
     fn advance(&mut self, keep: impl FnOnce(&[u8])) -> io::Result<()> {
         let Some(size) = self.valid_size()? else {
-            self.undecodable_bytes += u64::from(self.bytes(self.position, 1)? != [0]);
+            if self.bytes(self.position, 1)? != [0] {
+                self.undecodable_bytes += 1;
+            }
             self.position += 1;
             return Ok(());
         };
