@@ -360,7 +360,7 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'yeoul_controller_blank{job="shop",instance="a:9095"}', values: 0x9 1x50}
+      - {series: 'yeoul_controller_recovering{job="shop",instance="a:9095"}', values: 0x9 1x50}
       - {series: 'kafka_server_kafkaserver_brokerstate{job="shop",instance="a:9095"}', values: 3x9 1x5 3x45}
     alert_rule_test:
       - {alertname: YeoulNodeWaitsForControllers, eval_time: 19m}

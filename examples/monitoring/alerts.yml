@@ -113,7 +113,7 @@ groups:
           description: "It rejects reads and writes of partitions that can have another leader. Check its network, and whether the other nodes run."
 
       - alert: YeoulNodeWaitsForControllers
-        expr: yeoul_controller_blank == 1 or kafka_server_kafkaserver_brokerstate == 1
+        expr: yeoul_controller_recovering == 1 or kafka_server_kafkaserver_brokerstate == 1
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -3,7 +3,7 @@
     tests/run faults --only=PART    restart, upgrade, random, moves, transactions, chain, mixed, early-coordinator, leader-changes,
                                     witness or witness-transactions. By default, upgrade and the last five do not run
     FAULT_SECONDS                   minimum duration of the random faults (0). Each fault occurs at least once
-    PULSES                          1: the default sessions, with pulses, instead of sessions of 3 s. The part mixed never has pulses
+    PINGS                          1: the default sessions, with pings, instead of sessions of 3 s. The part mixed never has pings
     ROUNDS                          restarts of each node in a rolling restart (1)
     SEED                            seed of the random faults (7)
     OLD_YEOUL                       the program from which upgrade starts (default: built from the git history)
@@ -79,7 +79,7 @@ def inject_faults(suite, part, workload, kind):
         network = if_allowed(suite, "cut links", lambda: Network(cluster.nodes, stack))
         disks = if_allowed(suite, "full disks and power failures", mount_disks)
         faults = kind(workload, network, disks, SEED)
-        run_workload(suite, part, workload, f"the cluster recovers from each fault of SEED={SEED} PULSES={nemesis.PULSES:d}", lambda: faults.run(SECONDS))
+        run_workload(suite, part, workload, f"the cluster recovers from each fault of SEED={SEED} PINGS={nemesis.PINGS:d}", lambda: faults.run(SECONDS))
 
 
 def random_faults(suite, home):

@@ -10,9 +10,9 @@ from tests.replication.cluster.topics import Topic, expect, retried
 from tests.stress.soak.actor import CLIENTS
 from tests.stress.soak.load import TOPICS
 
-PULSES = os.environ.get("PULSES") == "1"
-# Nodes exchange pulses only if none of them sets a session timeout.
-SESSIONS = {} if PULSES else {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000}
+PINGS = os.environ.get("PINGS") == "1"
+# Nodes exchange pings only if none of them sets a session timeout.
+SESSIONS = {} if PINGS else {"broker.heartbeat.interval.ms": 500, "broker.session.timeout.ms": 3_000}
 # Short timeouts fit more elections into the time.
 PROPERTIES = {
     **SESSIONS, "replica.lag.time.max.ms": 3_000,

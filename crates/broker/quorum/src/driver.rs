@@ -278,7 +278,7 @@ impl Driver {
     /// Writes `quorum-state`. The only voter does not wait for it, because its first batch of the epoch contains the epoch.
     async fn persist(&mut self, state: ElectionState) -> Result<(), QuorumError> {
         let file = election::to_file(state, self.shared.settings.node_id, &self.machine);
-        let stored = election::store(self.shared.clone(), file, state.is_blank);
+        let stored = election::store(self.shared.clone(), file, state.is_recovering);
         if !self.is_only_voter() {
             return self.handle(Event::StatePersisted(stored.await));
         }
@@ -301,8 +301,8 @@ impl Driver {
     fn publish_voters(&mut self) {
         let status = VoterStatus::of(&self.machine);
         if self.shared.voter_status.get() != status {
-            let was_blank = self.shared.voter_status.send_replace(status) == VoterStatus::Blank;
-            if was_blank && !self.machine.is_leader() && self.machine.log_end().offset > 0 {
+            let was_recovering = self.shared.voter_status.send_replace(status) == VoterStatus::Recovering;
+            if was_recovering && !self.machine.is_leader() && self.machine.log_end().offset > 0 {
                 tracing::info!("this controller started with an empty metadata log, and has now copied the log");
             }
         }

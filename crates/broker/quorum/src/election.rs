@@ -1,4 +1,4 @@
-//! `quorum-state`: the part of the election that must survive a restart. A marker file next to it shows that the node is blank.
+//! `quorum-state`: the part of the election that must survive a restart. A marker file next to it shows that the node is a recovering voter.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,19 +13,19 @@ use crate::QuorumError;
 use crate::shared::Shared;
 
 /// The name of the marker. Apache Kafka ignores the file.
-const BLANK: &str = "yeoul.blank";
-const BLANK_TEXT: &str =
+const RECOVERING_MARKER: &str = "yeoul.blank";
+const RECOVERING_MARKER_TEXT: &str =
     "This controller does not vote until it has copied the metadata log. Do not delete this file.\n";
 
 /// Whether the directory of the log has the marker.
-pub(crate) fn is_blank(disk: &dyn Disk, dir: &Path) -> Result<bool, QuorumError> {
-    Ok(load_whole(disk, &dir.join(BLANK))?.is_some())
+pub(crate) fn is_recovering(disk: &dyn Disk, dir: &Path) -> Result<bool, QuorumError> {
+    Ok(load_whole(disk, &dir.join(RECOVERING_MARKER))?.is_some())
 }
 
 /// Combines the file and the marker, if any exists.
-pub(crate) fn state(file: Option<&QuorumState>, is_blank: bool) -> Option<ElectionState> {
+pub(crate) fn state(file: Option<&QuorumState>, is_recovering: bool) -> Option<ElectionState> {
     let state = file.map(from_file);
-    if is_blank { Some(ElectionState { is_blank, ..state.unwrap_or_default() }) } else { state }
+    if is_recovering { Some(ElectionState { is_recovering, ..state.unwrap_or_default() }) } else { state }
 }
 
 /// Reads the file from the directory of the log.
@@ -40,10 +40,10 @@ pub(crate) fn load(disk: &dyn Disk, dir: &Path, is_only_voter: bool) -> Result<O
     }
 }
 
-/// Returns the static voters with which this node has last voted or led. A blank node does neither.
-pub(crate) fn former_voters(file: Option<QuorumState>, is_blank: bool) -> Vec<i32> {
+/// Returns the static voters with which this node has last voted or led. A recovering voter does neither.
+pub(crate) fn former_voters(file: Option<QuorumState>, is_recovering: bool) -> Vec<i32> {
     match file {
-        Some(QuorumState { version: StateVersion::Voters(voters), .. }) if !is_blank => voters,
+        Some(QuorumState { version: StateVersion::Voters(voters), .. }) if !is_recovering => voters,
         _ => Vec::new(),
     }
 }
@@ -75,7 +75,7 @@ fn from_file(state: &QuorumState) -> ElectionState {
         epoch: state.leader_epoch,
         leader_id: known(state.leader_id),
         voted: known(state.voted_id).map(voted),
-        is_blank: false,
+        is_recovering: false,
     }
 }
 
@@ -96,22 +96,22 @@ pub(crate) fn to_file(state: ElectionState, node_id: i32, machine: &Machine) -> 
 }
 
 /// Writes the files. While the disk is full, repeats this until the quorum stops.
-pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState, is_blank: bool) -> Result<(), QuorumError> {
+pub(crate) async fn store(shared: Arc<Shared>, state: QuorumState, is_recovering: bool) -> Result<(), QuorumError> {
     let store = move |shared: &Shared| {
-        write(&*shared.host.disk, shared.log.dir(), &state, is_blank)?;
+        write(&*shared.host.disk, shared.log.dir(), &state, is_recovering)?;
         shared.flush_directory_entry()
     };
     shared.write_when_possible(store).await
 }
 
-/// The marker exists from before the first state of a blank node until after its last.
-pub(crate) fn write(disk: &dyn Disk, dir: &Path, state: &QuorumState, is_blank: bool) -> Result<(), QuorumError> {
-    if is_blank {
-        store_whole(disk, &dir.join(BLANK), BLANK_TEXT.as_bytes())?;
+/// The marker exists from before the first state of a recovering voter until after its last.
+pub(crate) fn write(disk: &dyn Disk, dir: &Path, state: &QuorumState, is_recovering: bool) -> Result<(), QuorumError> {
+    if is_recovering {
+        store_whole(disk, &dir.join(RECOVERING_MARKER), RECOVERING_MARKER_TEXT.as_bytes())?;
     }
     quorum_state::store(disk, &dir.join(quorum_state::NAME), state)?;
-    if !is_blank && self::is_blank(disk, dir)? {
-        remove_if_there(disk, &dir.join(BLANK))?;
+    if !is_recovering && self::is_recovering(disk, dir)? {
+        remove_if_there(disk, &dir.join(RECOVERING_MARKER))?;
     }
     Ok(())
 }
@@ -137,7 +137,7 @@ mod tests {
             version: StateVersion::InLog,
         };
         let voted = Some(ReplicaKey { id: 3, directory_id });
-        assert_eq!(from_file(&file), ElectionState { epoch: 5, leader_id: Some(2), voted, is_blank: false });
+        assert_eq!(from_file(&file), ElectionState { epoch: 5, leader_id: Some(2), voted, is_recovering: false });
         let unknown = QuorumState { leader_id: -1, voted_id: -1, ..file };
         assert_eq!(from_file(&unknown), ElectionState { epoch: 5, ..ElectionState::default() });
     }

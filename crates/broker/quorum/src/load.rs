@@ -50,9 +50,9 @@ pub(crate) fn load(
     let (disk, dir) = (&*host.disk, log.dir());
     let mut found = find_snapshot(disk, dir)?;
     let voters = found.content.voters.as_ref().map(voter_set);
-    // A blank node has only a part of the log, in which it may be the only voter.
-    let is_blank = election::is_blank(disk, dir)?;
-    let is_only_voter = |voters: Option<&VoterSet>| !is_blank && is_only_voter(settings, voters);
+    // A recovering voter has only a part of the log, in which it may be the only voter.
+    let is_recovering = election::is_recovering(disk, dir)?;
+    let is_only_voter = |voters: Option<&VoterSet>| !is_recovering && is_only_voter(settings, voters);
     if !is_only_voter(voters.as_ref()) && replaces_log(found.id, log.log_end_offset(), last_epoch(log)?) {
         log_writer::restart(log, found.id.offset, found.id.epoch)?;
     }
@@ -80,8 +80,8 @@ pub(crate) fn load(
     let is_only_voter = is_only_voter(shape.voters.last().map(|(_, voters)| voters));
     let (applied, bytes_since_snapshot) = if is_only_voter { (whole, size) } else { (in_snapshot, 0) };
     let file = election::load(disk, dir, is_only_voter)?;
-    shape.election = election::state(file.as_ref(), is_blank);
-    let former_voters = election::former_voters(file, is_blank);
+    shape.election = election::state(file.as_ref(), is_recovering);
+    let former_voters = election::former_voters(file, is_recovering);
     let mut snapshot_rules = SnapshotRules::new(settings, bytes_since_snapshot);
     if is_only_voter {
         found.check_older(disk, dir, start);

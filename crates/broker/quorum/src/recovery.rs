@@ -77,7 +77,7 @@ impl Survivor {
             voters: voter_ids(&settings, loaded.voters()),
             new_epoch: known_epoch.saturating_add(QUORUM_EPOCH_STEP),
             voter_set: loaded.voters().cloned().unwrap_or_else(|| configured_voters(&settings, "")),
-            is_incomplete: election.is_blank || has_missed_recovery(epochs, loaded.applied.epoch, known_epoch),
+            is_incomplete: election.is_recovering || has_missed_recovery(epochs, loaded.applied.epoch, known_epoch),
             metadata: loaded.applied.loader,
             host,
             log,

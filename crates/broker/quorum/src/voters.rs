@@ -27,13 +27,13 @@ pub enum VoterStatus {
     /// This node only copies the log.
     Observer,
     /// This controller started with an empty disk. It counts for no majority until it has copied the log, or a new cluster has begun.
-    Blank,
+    Recovering,
 }
 
 impl VoterStatus {
     pub(crate) fn of(machine: &Machine) -> VoterStatus {
         match machine.is_voter() {
-            _ if machine.is_blank() => VoterStatus::Blank,
+            _ if machine.is_recovering() => VoterStatus::Recovering,
             _ if machine.is_only_voter() => VoterStatus::OnlyVoter,
             true => VoterStatus::Voter,
             false => VoterStatus::Observer,

@@ -12,7 +12,7 @@ use protocol::messages::{
 
 use crate::alter_partition::RENEWAL_FEATURE;
 use crate::brokers::check_security_protocol;
-use crate::{Context, Decision, Refusal, pulse_feature};
+use crate::{Context, Decision, Refusal, ping_feature};
 
 /// Returns the features for the registration of this controller.
 pub fn controller_features(config: &BrokerConfig) -> Vec<Feature> {
@@ -23,7 +23,7 @@ pub fn controller_features(config: &BrokerConfig) -> Vec<Feature> {
     };
     metadata::registered_features(false)
         .chain([(RENEWAL_FEATURE, 0, 1)])
-        .chain(pulse_feature(config))
+        .chain(ping_feature(config))
         .chain(crate::setting_features(config))
         .map(feature)
         .collect()

@@ -13,7 +13,7 @@
 //! | [`ActiveController::heartbeat`] | BrokerHeartbeat |
 //! | [`ActiveController::move_leaders`] | AlterPartition, if it [moves leaders](moves_leaders) |
 //! | [`ActiveController::connection_closed`] | a peer closed or reset a connection of the controller listener |
-//! | [`ActiveController::broker_died`] | at the start, for a quorum leader that died and for this node's previous process; before a tick, for [`Pulses::silent_brokers`] |
+//! | [`ActiveController::broker_died`] | at the start, for a quorum leader that died and for this node's previous process; before a tick, for [`FailureDetector::silent_brokers`] |
 //! | [`ActiveController::tick`] | at [`ActiveController::next_tick_ms`], which each input can change |
 //! | [`settle_erasures`] | after each change and periodically, while the image has erasures |
 //! | [`alter_partition()`], [`assign_replicas_to_dirs`], [`allocate_producer_ids`], [`commit_tier`] | these requests of brokers |
@@ -70,13 +70,13 @@ mod disk_health;
 mod draft;
 mod elections;
 mod erasures;
+mod failure_detector;
 mod leader_moves;
 mod lifecycle;
 mod mutation_quota;
 mod partition_change;
 mod placement;
 mod producer_ids;
-mod pulses;
 mod reassignments;
 mod restore;
 mod scram_credentials;
@@ -114,11 +114,11 @@ pub use erasures::{
     Requester, confirm_erasure, describe_erasure, drop_erasures, erase_records, find_location, offsets_to_check,
     partitions_to_rewrite, register_table, settle_erasures,
 };
+pub use failure_detector::{FailureDetector, PING_INTERVAL_MS, ping_feature, uses_pings};
 pub use leader_moves::{PREFERRED_PAUSE_MS, leader_move, moves_leaders};
 pub use lifecycle::{BrokerState, Lifecycle, LifecycleRequest};
 pub use mutation_quota::{limit_created_partitions, limit_created_topics, limit_deleted_topics};
 pub use producer_ids::{PRODUCER_ID_BLOCK_SIZE, allocate_producer_ids};
-pub use pulses::{PULSE_INTERVAL_MS, Pulses, pulse_feature, uses_pulses};
 pub use reassignments::{alter_partition_reassignments, list_partition_reassignments};
 pub use restore::{MetadataLog, RESTORED_PRODUCER_ID_STEP, restore_tier, restored_generation, without_shared_defaults};
 pub use scram_credentials::{alter_scram_credentials, describe_scram_credentials};

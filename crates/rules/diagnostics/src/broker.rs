@@ -35,7 +35,7 @@ pub struct Condition {
     /// Whether neither a controller nor a follower has answered for a session.
     pub is_isolated: bool,
     /// Whether it is also a controller that has started with an empty disk, and does not vote yet.
-    pub is_blank_controller: bool,
+    pub is_recovering_controller: bool,
     /// It has the role of a controller, but is not among the voters.
     pub is_observing_controller: bool,
     /// It leads a partition in a full log directory, which it could not hand over.

@@ -93,7 +93,8 @@ pub enum Problem {
         voters: usize,
     },
     /// A controller has started with an empty disk, and does not vote yet.
-    ControllerBlank {
+    #[serde(rename = "controller_blank")]
+    ControllerRecovering {
         /// The node id.
         controller: i32,
     },
@@ -297,7 +298,7 @@ impl Problem {
             | Problem::WitnessFills { partitions: 0, .. }
             | Problem::TakenOver
             | Problem::ControllerDown { .. }
-            | Problem::ControllerBlank { .. }
+            | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. }
             | Problem::BudgetExhausted { .. }
             | Problem::TierFails { .. }
@@ -347,7 +348,7 @@ impl Problem {
             Problem::DiskFull { .. } | Problem::DiskNearlyFull { .. } | Problem::WitnessFull { .. } => (5, 0),
             Problem::BrokerDown { .. }
             | Problem::ControllerDown { .. }
-            | Problem::ControllerBlank { .. }
+            | Problem::ControllerRecovering { .. }
             | Problem::ControllerObserves { .. } => (6, 0),
             Problem::FaultyReplicas { .. } | Problem::TierFails { .. } => (7, 0),
             Problem::BudgetExhausted { .. } => (8, 0),
@@ -375,8 +376,12 @@ pub(crate) fn of_sample(sample: &Sample) -> Vec<Problem> {
     problems.extend(faulty_replicas(sample));
     problems.extend(sample.is_taken_over.then_some(Problem::TakenOver));
     for broker in sample.nodes() {
-        problems
-            .extend(broker.condition.is_blank_controller.then_some(Problem::ControllerBlank { controller: broker.id }));
+        problems.extend(
+            broker
+                .condition
+                .is_recovering_controller
+                .then_some(Problem::ControllerRecovering { controller: broker.id }),
+        );
         let observes = Problem::ControllerObserves { controller: broker.id };
         problems.extend(broker.condition.is_observing_controller.then_some(observes));
     }
@@ -425,8 +430,9 @@ fn of_absent_nodes(sample: &Sample) -> Vec<Problem> {
     }
     let all = sample.contact.quorum.controllers();
     let (voters, up_to_date) = (all.len(), all.iter().filter(|voter| voter.is_up_to_date).count());
-    let is_blank = |id| sample.broker(id).is_some_and(|broker| broker.condition.is_blank_controller);
-    let down = all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id) && !is_blank(voter.id));
+    let is_recovering = |id| sample.broker(id).is_some_and(|broker| broker.condition.is_recovering_controller);
+    let down =
+        all.iter().filter(|voter| !voter.is_up_to_date && !is_absent(sample, voter.id) && !is_recovering(voter.id));
     problems.extend(down.map(|voter| Problem::ControllerDown { controller: voter.id, up_to_date, voters }));
     problems
 }

@@ -287,7 +287,7 @@ macro_rules! structures {
 structures! {
     Reading { process, uptime_ms, produce_latency, disks, topics, groups, is_loading_groups, delays, condition, witness }
     WitnessDisk { partitions, stored_bytes, room_bytes }
-    Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, leads_on_full_disk, faults, tier_error }
+    Condition { has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, leads_on_full_disk, faults, tier_error }
     ReplicaFault { fault, broker, topic, partition, path }
     Process { started_ms, version, connections, shortage }
     Shortage { budget, used, max, holder_used, principal, address, client_id }

@@ -13,7 +13,7 @@ pub struct ElectionState {
     pub voted: Option<ReplicaKey>,
     /// Whether this node may have forgotten votes or records. Kafka's file has no such field, so the shell stores a marker. It must create
     /// the marker before it writes the file, and remove the marker afterwards.
-    pub is_blank: bool,
+    pub is_recovering: bool,
 }
 
 impl ElectionState {

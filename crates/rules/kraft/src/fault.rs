@@ -20,9 +20,9 @@ pub(crate) enum Fault {
     /// A voter does not compare the candidate's log with its own.
     IgnoresCandidatesLog,
     /// A voter that has lost its disk votes like any other.
-    VotesWhileBlank,
+    VotesWhileRecovering,
     /// The leader counts the fetches of a voter that has lost its disk.
-    CountsBlankFetches,
+    CountsFetchesWhileRecovering,
     /// A voter that has lost its disk votes again as soon as it has the log of any leader.
     TrustsLeaderAlone,
 }

@@ -33,8 +33,8 @@ pub(crate) struct Follower {
     pub(crate) update_voter_ms: u64,
     /// Whether the leader knows the listeners and versions of this node.
     pub(crate) has_updated_leader: bool,
-    /// The nodes that have named the leader since this blank node reached the end of the leader's log.
-    pub(crate) witnesses: Option<BTreeSet<i32>>,
+    /// The nodes that have named the leader since this recovering voter reached the end of the leader's log.
+    pub(crate) confirmed_by: Option<BTreeSet<i32>>,
 }
 
 impl Follower {
@@ -64,7 +64,7 @@ impl Machine {
             snapshot: None,
             update_voter_ms: fetch_ms,
             has_updated_leader: false,
-            witnesses: None,
+            confirmed_by: None,
         }));
     }
 
@@ -72,8 +72,8 @@ impl Machine {
         let Role::Follower(follower) = &self.role else { return };
         if self.now_ms >= follower.fetch_ms {
             if self.is_electable() { self.become_prospective() } else { self.become_unattached(self.election.epoch) }
-        } else if let Some(witnesses) = follower.witnesses.clone() {
-            self.ask_witnesses(&witnesses);
+        } else if let Some(confirmed_by) = follower.confirmed_by.clone() {
+            self.request_confirmations(&confirmed_by);
         } else if self.now_ms >= follower.update_voter_ms && self.update_own_voter() {
             // The next fetch follows the response.
         } else if self.log.is_flushed() || self.has(Fault::FetchesBeforeFlushing) {

@@ -90,7 +90,7 @@ impl Leader {
 impl Machine {
     pub(crate) fn become_leader(&mut self, granting_voters: Vec<i32>) {
         self.election.follow(self.key().id);
-        self.election.is_blank = false;
+        self.election.is_recovering = false;
         self.blocks_election = false;
         let leader = Leader {
             epoch_start: self.log.end(),

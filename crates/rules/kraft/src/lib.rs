@@ -50,7 +50,7 @@
 //! - A node asks for votes only when its whole log is on disk.
 //! - Records are committed when a majority of the voters has them, and a record of the leader's own epoch with them.
 //! - A node never truncates committed records. If a leader asks for it, the node reports this and does not follow.
-//! - A controller that starts with an empty disk is blank: it counts for no majority until it has copied the log. See the module `blank`.
+//! - A controller that starts with an empty disk is a recovering voter: it counts for no majority until it has copied the log. See the module `recovering`.
 //! - The machine checks its most important properties in production: one vote and one leader in an epoch, epochs and the high watermark only
 //!   rise.
 //!
@@ -76,7 +76,6 @@
 
 #![warn(clippy::missing_errors_doc)]
 
-mod blank;
 mod connections;
 mod effects;
 mod election_state;
@@ -89,6 +88,7 @@ mod machine;
 pub mod messages;
 mod nominee;
 mod random;
+mod recovering;
 mod replica;
 mod requests;
 mod resigned;

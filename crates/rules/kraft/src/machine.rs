@@ -83,8 +83,8 @@ impl Machine {
     /// Starts a node. Times are uptimes in milliseconds. Nodes need different seeds, so that they do not start elections at the same time.
     pub fn new(settings: Settings, loaded: Loaded, now_ms: u64, seed: u64) -> Machine {
         let log = Log::new(loaded.start_offset, loaded.end_offset, loaded.epochs, loaded.snapshots);
-        let is_blank = settings.is_controller && log.is_empty();
-        let recorded = loaded.election.unwrap_or(ElectionState { is_blank, ..ElectionState::default() });
+        let is_recovering = settings.is_controller && log.is_empty();
+        let recorded = loaded.election.unwrap_or(ElectionState { is_recovering, ..ElectionState::default() });
         let mut machine = Machine {
             started_ms: now_ms,
             now_ms,
@@ -127,7 +127,7 @@ impl Machine {
             // This node led the epoch. It may have lost records that others have, so it must not write to this epoch again.
             self.become_resigned(Vec::new());
         } else if was_candidate && self.is_electable() && !self.log.is_empty() {
-            // With an empty log, the request would tell a blank voter that the cluster is new. This may no longer be true.
+            // With an empty log, the request would tell a recovering voter that the cluster is new. This may no longer be true.
             self.resume_candidacy();
         } else if let Some(leader_id) = leader_id {
             self.become_follower(epoch, leader_id);
@@ -295,8 +295,8 @@ impl Machine {
     }
 
     pub(crate) fn respond_with(&mut self, token: Token, error: ErrorCode, body: ResponseBody, read: Option<Read>) {
-        // A blank node must not be the witness of another blank node.
-        let (epoch, leader_id) = (self.election.epoch, self.election.leader_id.filter(|_| !self.is_blank()));
+        // A recovering voter must not confirm a leader for another recovering voter.
+        let (epoch, leader_id) = (self.election.epoch, self.election.leader_id.filter(|_| !self.is_recovering()));
         self.effect(Effect::Respond(token, Response { error, epoch, leader_id, body }, read));
     }
 

@@ -122,7 +122,7 @@ impl Machine {
         if let (Destination::Node(id), ErrorCode::NotLeaderOrFollower) = (from, response.error)
             && (response.epoch, response.leader_id) == (self.election.epoch, self.election.leader_id)
         {
-            self.add_witness(id);
+            self.add_confirmation(id);
         }
         match self.judge(&response) {
             Verdict::Use => self.use_body(from, response.error, response.body),

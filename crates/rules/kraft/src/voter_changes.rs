@@ -217,7 +217,7 @@ impl Machine {
     }
 
     fn own_voter_request(&self) -> Option<Request> {
-        let (Role::Follower(follower), false) = (&self.role, self.is_blank()) else { return None };
+        let (Role::Follower(follower), false) = (&self.role, self.is_recovering()) else { return None };
         let (voters, voter) = (self.voters.latest(), self.settings.node.clone());
         let are_voters_in_log = self.voters.latest_offset().is_some();
         // With kraft.version 0, each leader collects the listeners for a later upgrade.

@@ -45,7 +45,7 @@ impl Machine {
     fn can_vote_for(&self, request: &VoteRequest) -> bool {
         let has_new_log = request.last >= self.log.last() || self.has(Fault::IgnoresCandidatesLog);
         match &self.role {
-            _ if self.is_blank() && request.last.offset > 0 && !self.has(Fault::VotesWhileBlank) => false,
+            _ if self.is_recovering() && request.last.offset > 0 && !self.has(Fault::VotesWhileRecovering) => false,
             Role::Leader(_) => false,
             // A follower with a working leader does not want another one.
             Role::Follower(follower) => request.pre_vote && has_new_log && !follower.has_working_leader(),
@@ -67,7 +67,7 @@ impl Machine {
     /// Records the vote, and gives the candidate time to win.
     fn vote_for(&mut self, candidate: ReplicaKey) {
         // All voters have granted the pre-vote for an empty log, so no record is committed. The candidate may soon have the only record.
-        self.election.is_blank = false;
+        self.election.is_recovering = false;
         if self.has(Fault::VotesTwice) {
             self.election.voted = None;
         }

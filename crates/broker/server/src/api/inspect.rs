@@ -3,7 +3,7 @@
 //! Inspect can name any principal, so its sender must pass three checks. It must use the inter-broker listener, have ClusterAction, and know
 //! the incarnation id of a registered broker. Without the last check, any user of a cluster without ACLs could forge audit entries.
 //!
-//! A controller listener accepts only pulses. Their sender can also be a registered controller.
+//! A controller listener accepts only pings. Their sender can also be a registered controller.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use super::envelope::decode_response as decode;
 use super::{Call, Throttle, envelope, rows_on};
-use crate::membership::pulses;
+use crate::membership::pings;
 use crate::monitoring::{changes, sampling};
 use crate::network::{CloseReason, Done, Peer, Started};
 use crate::node::inspect::{BROKER_CLIENT_ID, INSPECT, InspectRequest, InspectResponse, Kind};
@@ -57,18 +57,18 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
 }
 
 fn check_sender(broker: &Broker, call: &Call, request: &InspectRequest) -> Result<(), ErrorCode> {
-    let is_pulse = request.kind == Kind::Pulse as i8;
-    if is_pulse != (call.listener == Listener::Controller) {
+    let is_ping = request.kind == Kind::Ping as i8;
+    if is_ping != (call.listener == Listener::Controller) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     // A denial by a starting controller would be a false entry in its audit trail.
-    if is_pulse && call.access(broker).lacks_acls() {
+    if is_ping && call.access(broker).lacks_acls() {
         return Err(ErrorCode::NotController);
     }
     call.access(broker).check_cluster(checks::envelope::CLUSTER)?;
     let committed = broker.node.quorum.image();
     let registered = committed.image.cluster.broker(request.broker_id).map(|known| known.incarnation_id);
-    let controller = committed.image.cluster.controller(request.broker_id).filter(|_| is_pulse);
+    let controller = committed.image.cluster.controller(request.broker_id).filter(|_| is_ping);
     let mut ids = registered.into_iter().chain(controller.map(|known| known.incarnation_id));
     let is_proven = ids.any(|id| Secret::from(&id.0[..]).matches(&request.incarnation_id.0));
     if is_proven { Ok(()) } else { Err(ErrorCode::ClusterAuthorizationFailed) }
@@ -89,7 +89,7 @@ async fn answer(broker: &Arc<Broker>, sender: &Peer, request: InspectRequest) ->
             let (client, request) = open(request.payload, sender).ok_or(ErrorCode::InvalidRequest)?;
             schemas::answer_forwarded(broker, client, &request).await.ok_or(ErrorCode::InvalidRequest)
         }
-        Kind::Pulse => pulses::answer(&broker.node, &broker.membership, &request),
+        Kind::Ping => pings::answer(&broker.node, &broker.membership, &request),
         Kind::Changes => changes::notes_after(broker, &request.payload),
     }
 }

@@ -21,7 +21,7 @@ use crate::lifecycle::replacement::{self, Preparation};
 use crate::log_dirs::{journal_watch, log_settings, producer_expiry, producer_memory, retention};
 use crate::membership::heartbeats::Heartbeats;
 use crate::membership::{
-    active_controller, addresses, assignments, health, pulses, registration, second_quorum, single_node, voters,
+    active_controller, addresses, assignments, health, pings, registration, second_quorum, single_node, voters,
 };
 use crate::monitoring::http;
 use crate::monitoring::sampling;
@@ -160,7 +160,7 @@ impl Server {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
         self.catch_up(&mut listeners.clients, options).await?;
-        self.membership_tasks.spawn(pulses::run(Arc::clone(node), Arc::clone(membership)));
+        self.membership_tasks.spawn(pings::run(Arc::clone(node), Arc::clone(membership)));
         // The first client must already get the certificates of the dynamic settings.
         certificates::follow(node, &broker.security.certificates).await;
         if roles.broker {

@@ -96,7 +96,7 @@ pub(crate) async fn heartbeat(
     connection: HeartbeatConnection,
 ) -> BrokerHeartbeatResponse {
     let committed = commit(node, membership, |controller, context, arrival| {
-        membership.pulses.lock().heard(request.broker_id);
+        membership.failure_detector.lock().heard(request.broker_id);
         let decision = controller.heartbeat(context, request, connection, arrival);
         if !decision.records.is_empty() {
             membership.controller.sessions_changed.notify_one();
@@ -184,7 +184,7 @@ async fn dead_broker(node: &Node, predecessor: Option<(i32, Address)>) -> Option
 /// Returns the uptime of the next tick.
 async fn tick(node: &Node, membership: &Membership, dead: Option<i32>) -> Result<i64, QuorumError> {
     let committed = commit(node, membership, |controller, context, arrival| {
-        let silent = membership.pulses.lock().silent_brokers(context.image);
+        let silent = membership.failure_detector.lock().silent_brokers(context.image);
         dead.into_iter().chain(silent).for_each(|id| controller.broker_died(id));
         let Decision { records, reply } = controller.tick(context, arrival.now_ms);
         Decision { records, reply: (reply, controller.next_tick_ms(context.image).max(arrival.now_ms)) }

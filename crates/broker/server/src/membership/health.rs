@@ -17,7 +17,7 @@ use crate::node::Node;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which the probes of the other controllers can show that they have ended.
 const EVIDENCE_WAIT: Duration = Duration::from_secs(1);
-/// With pulses, a broker is out of contact when the fetches of its followers are this late.
+/// With pings, a broker is out of contact when the fetches of its followers are this late.
 const FETCH_DELAY_MAX: Duration = Duration::from_secs(1);
 /// After this time, an attempt to catch up tries a new connection.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -177,7 +177,7 @@ pub(crate) fn refuses_reads(node: &Node) -> bool {
 
 /// Whether the other nodes can replace this broker before its session ends.
 pub(super) fn is_replaced_early(node: &Node) -> bool {
-    node.health.has_pulses.get() && !node.quorum.is_only_voter()
+    node.health.has_pings.get() && !node.quorum.is_only_voter()
 }
 
 /// A replaced leader loses the records that it still accepts with `acks=1`, so it must give up about as early as the others replace it.

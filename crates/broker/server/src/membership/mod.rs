@@ -7,7 +7,7 @@
 //! | `assignments` | reports the directory of each replica, and failed directories |
 //! | `health` | gives up the roles of this node while a disk hangs, or while it reaches no other node |
 //! | `heartbeats`, `heartbeat_channel` | the registration, the heartbeats and the controlled shutdown of this broker |
-//! | `pulses` | finds a silent broker or controller before its timeout |
+//! | `pings` | finds a silent broker or controller before its timeout |
 //! | `registration` | the registration requests, and the registration of this controller |
 //! | `second_quorum` | warns of another quorum with the same cluster id |
 //! | `single_node` | the faster start and stop of a cluster with one node |
@@ -20,7 +20,7 @@ pub(crate) mod assignments;
 pub(crate) mod health;
 mod heartbeat_channel;
 pub(crate) mod heartbeats;
-pub(crate) mod pulses;
+pub(crate) mod pings;
 pub(crate) mod registration;
 pub(crate) mod second_quorum;
 pub(crate) mod single_node;
@@ -29,7 +29,7 @@ pub(crate) mod voters;
 
 use std::time::Duration;
 
-use controller::Pulses;
+use controller::FailureDetector;
 use host::threads::Mutex;
 use metadata::Image;
 use protocol::Uuid;
@@ -61,7 +61,7 @@ impl Incarnation {
 pub(crate) struct Membership {
     pub(crate) incarnation: Incarnation,
     controller: active_controller::ControllerState,
-    pulses: Mutex<Pulses>,
+    failure_detector: Mutex<FailureDetector>,
     /// Signals that a log directory went offline, hangs, or works again.
     pub(crate) directories_changed: Notify,
     failure: watch::Sender<Option<String>>,
@@ -70,8 +70,14 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(incarnation: Incarnation) -> Membership {
         let failure = watch::channel(None).0;
-        let pulses = Mutex::new(Pulses::new(incarnation.node_id));
-        Membership { incarnation, pulses, controller: Default::default(), directories_changed: Notify::new(), failure }
+        let failure_detector = Mutex::new(FailureDetector::new(incarnation.node_id));
+        Membership {
+            incarnation,
+            failure_detector,
+            controller: Default::default(),
+            directories_changed: Notify::new(),
+            failure,
+        }
     }
 
     /// Reports that the node must stop. The reason contains advice.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::Listener;
-use controller::pulse_feature;
+use controller::ping_feature;
 use metadata::Image;
 use protocol::messages::broker_registration_request::{Feature, Listener as Endpoint};
 use protocol::messages::{BrokerRegistrationRequest, ControllerRegistrationRequest, controller_registration_request};
@@ -45,7 +45,7 @@ pub(crate) fn of_broker(
         features: metadata::registered_features(node.is_witness())
             .chain(store_feature(node))
             .chain(ignores_case.then_some((metadata::IGNORES_CASE, 0, 1)))
-            .chain(pulse_feature(&node.config()))
+            .chain(ping_feature(&node.config()))
             .chain(controller::setting_features(&node.config()))
             .map(feature)
             .collect(),

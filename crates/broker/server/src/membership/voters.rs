@@ -104,7 +104,7 @@ pub(crate) async fn warn_while_not_voting(node: Arc<Node>) {
         let mut pause = OBSERVER_QUIET;
         while timeout(pause, status.wait_for(votes)).await.is_err() {
             let hint = match status.get() {
-                VoterStatus::Blank => {
+                VoterStatus::Recovering => {
                     "it started with an empty metadata log, and must reach a majority of the other voters. Start them, and check their addresses"
                 }
                 _ => {

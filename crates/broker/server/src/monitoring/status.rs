@@ -106,7 +106,7 @@ fn must_catch_up(partition: &Partition, node_id: i32) -> bool {
 impl Serving {
     fn backlog(&self) -> Option<String> {
         let node = &self.broker.node;
-        if node.is_blank_controller() || node.is_observing_controller() {
+        if node.is_recovering_controller() || node.is_observing_controller() {
             return Some("the controller does not vote yet".into());
         }
         let published = node.published();

@@ -67,8 +67,8 @@ impl Node {
     }
 
     /// Whether this controller has started with an empty disk, and does not vote yet.
-    pub(crate) fn is_blank_controller(&self) -> bool {
-        self.quorum.voter_status().get() == VoterStatus::Blank
+    pub(crate) fn is_recovering_controller(&self) -> bool {
+        self.quorum.voter_status().get() == VoterStatus::Recovering
     }
 
     /// Whether this controller only copies the log, because it is not among the voters.

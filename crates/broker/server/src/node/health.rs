@@ -11,7 +11,7 @@ const LONG_PAUSE_MS: i64 = 1_000;
 /// What a running node knows about its own disks and links.
 #[derive(Default)]
 pub(crate) struct Health {
-    /// The uptime of the last heartbeat response, pulse, or fetch of a follower.
+    /// The uptime of the last heartbeat response, ping, or fetch of a follower.
     contact_ms: AtomicI64,
     /// The last heartbeat response.
     pub(crate) heartbeat: Uptime,
@@ -23,8 +23,8 @@ pub(crate) struct Health {
     pub(crate) quorum_ended: Uptime,
     /// Whether the broker has had no contact for so long that its partitions probably have other leaders.
     pub(crate) is_isolated: Flag,
-    /// Whether the nodes of the cluster exchange pulses.
-    pub(crate) has_pulses: Flag,
+    /// Whether the nodes of the cluster exchange pings.
+    pub(crate) has_pings: Flag,
     /// Whether a disk hangs, or has not worked for long enough since.
     pub(crate) has_hanging_disk: Flag,
     /// Whether the disk of the metadata log hangs now. The node then learns of no new active controller.

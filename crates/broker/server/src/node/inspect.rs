@@ -1,4 +1,4 @@
-//! Inspect: the request with which a broker's console or a repair reaches another broker, and a pulse reaches the controller. It
+//! Inspect: the request with which a broker's console or a repair reaches another broker, and a ping reaches the controller. It
 //! is not part of Kafka's protocol.
 //!
 //! ApiVersions lists it only for the client id [`BROKER_CLIENT_ID`], and a broker sends only listed requests. Clients therefore never see
@@ -31,17 +31,17 @@ pub(crate) enum Kind {
     SchemaFeed = 6,
     /// An Envelope with a [`registry::Request`] for the leader of `_schemas`, and its [`registry::Response`]. Both are JSON.
     SchemaWrite = 7,
-    /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pulses`). Only for controllers.
-    Pulse = 8,
+    /// The ids of the brokers that the sender misses, and of those that it must probe (`membership::pings`). Only for controllers.
+    Ping = 8,
     /// An offset of a partition, and a producer snapshot for a replica that starts there (`partitions::scrub::peer_reads`).
     BaseSnapshot = 9,
 }
 
 impl Kind {
     pub(crate) fn from_code(code: i8) -> Option<Kind> {
-        use Kind::{BaseSnapshot, Changes, HotKeys, Lookups, Pulse, Reading, Repair, SchemaFeed, SchemaWrite};
+        use Kind::{BaseSnapshot, Changes, HotKeys, Lookups, Ping, Reading, Repair, SchemaFeed, SchemaWrite};
         let all =
-            [Kind::Request, Changes, Reading, Lookups, HotKeys, Repair, SchemaFeed, SchemaWrite, Pulse, BaseSnapshot];
+            [Kind::Request, Changes, Reading, Lookups, HotKeys, Repair, SchemaFeed, SchemaWrite, Ping, BaseSnapshot];
         all.into_iter().find(|kind| *kind as i8 == code)
     }
 }

@@ -160,7 +160,7 @@ pub(super) fn controller_down(id: i32, up_to_date: usize, voters: usize) -> Advi
         .then(say!("Start node {id}. If it runs, check its log and the network.", id = number(id)))
 }
 
-pub(super) fn blank_controller(id: i32) -> Advice {
+pub(super) fn recovering_controller(id: i32) -> Advice {
     Advice::new(say!("Controller {id} does not vote yet", id = number(id)))
         .because(say!("It has started with an empty disk, and must first reach a majority of the other controllers."))
         .then(say!("Start the other controllers, and check their addresses. Do not stop a node meanwhile."))

@@ -25,7 +25,7 @@ impl Sample {
                 outages::controller_down(*controller, *up_to_date, *voters)
             }
             Problem::ControllerObserves { controller } => outages::observing_controller(*controller),
-            Problem::ControllerBlank { controller } => outages::blank_controller(*controller),
+            Problem::ControllerRecovering { controller } => outages::recovering_controller(*controller),
             Problem::FaultyReplicas { partitions, first } => outages::faulty_replicas(*partitions, first, connection),
             Problem::NoLeader { partitions, topic, more_topics, brokers } => {
                 outages::no_leader(*partitions, topic, *more_topics, &self.stopped(brokers))

@@ -181,7 +181,7 @@ impl Sample {
     pub fn can_stop_node(&self) -> bool {
         let (quorum, health) = (&self.contact.quorum, self.totals.health);
         let works = |broker: &Broker| {
-            let Condition { has_hanging_disk, is_isolated, is_blank_controller, is_observing_controller, .. } =
+            let Condition { has_hanging_disk, is_isolated, is_recovering_controller, is_observing_controller, .. } =
                 broker.condition;
             // The stopped node could have the only copy of the damaged records.
             let awaits_repair = broker.condition.faults.iter().any(|replica| replica.fault == Fault::Damaged);
@@ -189,7 +189,7 @@ impl Sample {
                 || awaits_repair
                 || has_hanging_disk
                 || is_isolated
-                || is_blank_controller
+                || is_recovering_controller
                 || is_observing_controller)
         };
         quorum.is_active() == Some(true)

@@ -194,9 +194,10 @@ impl Disk {
         self.unflushed.clear();
         self.log = self.durable.clone();
         if self.writing.is_some() && random.below(2) == 0 {
-            // The marker of a blank node is removed last.
-            let keeps_marker = self.state.is_none_or(|state| state.is_blank) && random.below(2) == 0;
-            self.state = self.writing.map(|state| ElectionState { is_blank: state.is_blank || keeps_marker, ..state });
+            // The marker of a recovering voter is removed last.
+            let keeps_marker = self.state.is_none_or(|state| state.is_recovering) && random.below(2) == 0;
+            self.state =
+                self.writing.map(|state| ElectionState { is_recovering: state.is_recovering || keeps_marker, ..state });
         }
         self.writing = None;
     }

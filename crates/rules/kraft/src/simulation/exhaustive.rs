@@ -96,15 +96,15 @@ fn expire(machine: &mut Machine) {
 }
 
 impl State {
-    /// Three voters with empty logs, of which the first has started an election. They are equal until then. Unless they are `blank`, a
+    /// Three voters with empty logs, of which the first has started an election. They are equal until then. Unless they are `recovering`, a
     /// majority suffices, so the first epoch already shows the rules of later epochs.
-    fn first(blank: bool, fault: Option<Fault>) -> State {
+    fn first(recovering: bool, fault: Option<Fault>) -> State {
         let voters = configured_voters(0..3);
         let node = |index| {
             // Without bootstrap servers and long fetches, there are fewer requests.
             let settings = Settings::new(voter(index), voters.clone(), 0);
             let settings = Settings { fetch_max_wait_ms: 0, retry_backoff_ms: 0, ..settings };
-            let settings = Settings { is_controller: blank, allows_missing_voters: !blank, ..settings };
+            let settings = Settings { is_controller: recovering, allows_missing_voters: !recovering, ..settings };
             let mut node = Node::new(settings, Disk::new(None), NOW_MS, 0);
             node.machine.fault = fault;
             Rc::new(node)
@@ -340,6 +340,6 @@ fn three_voters_agree_although_one_loses_its_disk() {
 
 #[test]
 fn the_search_finds_the_vote_of_an_empty_disk() {
-    let first = || State::settled(Some(Fault::VotesWhileBlank));
+    let first = || State::settled(Some(Fault::VotesWhileRecovering));
     assert!(std::panic::catch_unwind(|| search(first(), lost_disk_limits(2))).is_err());
 }

@@ -42,7 +42,7 @@ fn a_first_start_waits_for_all_voters_unless_a_node_allows_missing_voters() {
     cluster.nodes[0].machine.settings.allows_missing_voters = true;
     assert_eq!(commit(&mut cluster).0, 0);
     cluster.restart(2);
-    until(&mut cluster, |cluster| !cluster.nodes[2].machine.is_blank());
+    until(&mut cluster, |cluster| !cluster.nodes[2].machine.is_recovering());
     cluster.crash(0, FOR_EVER_MS);
     commit(&mut cluster);
 }
@@ -71,7 +71,7 @@ fn an_empty_voter_and_an_outdated_voter_wait_for_the_third() {
     cluster.restart(outdated);
     assert_no_leader(&mut cluster);
     cluster.restart(leader);
-    until(&mut cluster, |cluster| !cluster.nodes[wiped].machine.is_blank());
+    until(&mut cluster, |cluster| !cluster.nodes[wiped].machine.is_recovering());
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_candidate_of_the_first_election_does_not_resume_it_after_a_restart() {
     cluster.run_until(cluster.now_ms + 1_000);
     cluster.restart(candidate);
     assert_no_leader(&mut cluster);
-    assert!(cluster.nodes[(candidate + 1) % 3].machine.is_blank());
+    assert!(cluster.nodes[(candidate + 1) % 3].machine.is_recovering());
 }
 
 /// The empty voter has elected a new leader before, and now reaches only the deposed leader, whose quorum check is slow.
@@ -120,7 +120,7 @@ fn return_to_deposed_leader(fault: Option<Fault>) {
 #[test]
 fn a_deposed_leader_commits_nothing_with_an_empty_voter() {
     return_to_deposed_leader(None);
-    for fault in [Fault::CountsBlankFetches, Fault::TrustsLeaderAlone] {
+    for fault in [Fault::CountsFetchesWhileRecovering, Fault::TrustsLeaderAlone] {
         assert!(catch_unwind(|| return_to_deposed_leader(Some(fault))).is_err(), "{fault:?} does no harm");
     }
 }
@@ -130,7 +130,7 @@ fn two_of_five_voters_can_lose_their_disks_at_once() {
     let (mut cluster, [leader, first, second, ..]) = running::<5>(None);
     [first, second].into_iter().for_each(|node| cluster.wipe(node, 100));
     cluster.run_until(cluster.now_ms + 200);
-    until(&mut cluster, |cluster| cluster.nodes.iter().all(|node| !node.machine.is_blank()));
+    until(&mut cluster, |cluster| cluster.nodes.iter().all(|node| !node.machine.is_recovering()));
     cluster.crash(leader, FOR_EVER_MS);
     commit(&mut cluster);
 }

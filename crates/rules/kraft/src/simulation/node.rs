@@ -78,9 +78,9 @@ impl Node {
         self.incarnation += 1;
     }
 
-    /// Whether the node is blank, or would be blank after a restart.
-    pub fn is_blank(&self) -> bool {
-        self.disk.load().election.is_none_or(|state| state.is_blank)
+    /// Whether the node is a recovering voter, or would be one after a restart.
+    pub fn is_recovering(&self) -> bool {
+        self.disk.load().election.is_none_or(|state| state.is_recovering)
     }
 
     pub fn id(&self) -> i32 {

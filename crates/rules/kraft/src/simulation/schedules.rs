@@ -176,8 +176,9 @@ impl Schedule {
 
     /// Whether a majority keeps its disks.
     fn can_wipe(&self, node: usize) -> bool {
-        let blank = self.cluster.nodes.iter().filter(|other| other.id() != node as i32 && other.is_blank()).count();
-        self.cluster.is_up[node] && 2 * (blank + 1) < self.plan.voters
+        let recovering =
+            self.cluster.nodes.iter().filter(|other| other.id() != node as i32 && other.is_recovering()).count();
+        self.cluster.is_up[node] && 2 * (recovering + 1) < self.plan.voters
     }
 
     /// Blocks some directions between nodes, or isolates a node.
@@ -211,10 +212,12 @@ impl Schedule {
         let voter = voter(node as i32);
         let is_voter = self.cluster.nodes[leader].machine.voters().contains(&voter.key);
         let voters_min = if self.plan.wipes { self.plan.voters } else { 0 };
-        // Only this check of the shell keeps a blank voter from becoming necessary for the majority.
-        let has_blank = self.cluster.nodes.iter().any(Node::is_blank);
+        // Only this check of the shell keeps a recovering voter from becoming necessary for the majority.
+        let has_recovering_voter = self.cluster.nodes.iter().any(Node::is_recovering);
         let request = match is_voter {
-            true if has_blank && self.cluster.nodes[leader].machine.check_removal(&voter.key).is_err() => return,
+            true if has_recovering_voter && self.cluster.nodes[leader].machine.check_removal(&voter.key).is_err() => {
+                return;
+            }
             true if self.cluster.nodes[leader].machine.voters().len() <= voters_min => return,
             true => Request::RemoveVoter(voter.key),
             false => Request::AddVoter(AddVoterRequest { voter, ack_when_committed: true }),
@@ -245,7 +248,7 @@ impl Schedule {
     fn has_recovered(&self, committed: i64) -> bool {
         let joins = self.plan.joins();
         let has_recovered = |machine: &Machine| {
-            machine.high_watermark() > committed && !machine.is_blank() && (!joins || machine.is_voter())
+            machine.high_watermark() > committed && !machine.is_recovering() && (!joins || machine.is_voter())
         };
         self.cluster.nodes.iter().all(|node| has_recovered(&node.machine))
     }
@@ -321,5 +324,5 @@ finds! {
     a_fetch_before_the_flush_is_found: FetchesBeforeFlushing,
     voters_of_truncated_records_are_found: KeepsTruncatedVoters,
     a_vote_for_an_old_log_is_found: IgnoresCandidatesLog,
-    a_vote_of_an_empty_disk_is_found: VotesWhileBlank,
+    a_vote_of_an_empty_disk_is_found: VotesWhileRecovering,
 }

@@ -48,7 +48,7 @@ impl Node {
     }
 
     fn with_settings(settings: Settings, loaded: Loaded) -> Node {
-        // The simulations test blank nodes and the first election.
+        // The simulations test recovering voters and the first election.
         let settings = Settings { is_controller: false, allows_missing_voters: true, ..settings };
         let machine = Machine::new(settings, loaded, 1_000, 1);
         let mut node = Node { machine, now_ms: 1_000, effects: Vec::new() };
@@ -316,7 +316,7 @@ fn batch(base_offset: i64, epoch: i32) -> Batch {
 fn the_only_voter_leads_at_once_while_quorum_state_is_being_written() {
     let loaded = Loaded { voters: vec![(-1, voters(&[0]))], ..Loaded::default() };
     let mut machine = Machine::new(Settings::new(voter(0), VoterSet::default(), 0), loaded, 0, 1);
-    let state = ElectionState { epoch: 1, leader_id: Some(0), voted: Some(voter(0).key), is_blank: false };
+    let state = ElectionState { epoch: 1, leader_id: Some(0), voted: Some(voter(0).key), is_recovering: false };
     assert_eq!(machine.next_effect(), Some(Effect::PersistState(state)));
     let content = Content::LeaderChange { voters: vec![0], granting_voters: vec![0], voter_set: Some(voters(&[0])) };
     assert_eq!(machine.next_effect(), Some(Effect::Append { base_offset: 0, epoch: 1, content }));
@@ -332,7 +332,7 @@ fn the_only_voter_leads_at_once_while_quorum_state_is_being_written() {
 fn a_vote_is_on_disk_before_the_candidate_gets_it() {
     let mut node = Node::formatted(0, &[0, 1, 2]);
     node.machine.handle(1_001, Input::Received(Token(1), vote(1, 5, end(0, 0), false)));
-    let state = ElectionState { epoch: 5, leader_id: None, voted: Some(voter(1).key), is_blank: false };
+    let state = ElectionState { epoch: 5, leader_id: None, voted: Some(voter(1).key), is_recovering: false };
     assert_eq!(node.machine.next_effect(), Some(Effect::PersistState(state)));
     assert_eq!(node.machine.next_effect(), None);
     node.machine.handle(1_002, Input::StatePersisted);
@@ -585,7 +585,7 @@ fn a_late_response_does_not_truncate_records_that_the_follower_has_confirmed() {
 
 #[test]
 fn a_node_asks_for_votes_only_when_its_log_is_on_disk() {
-    let election = Some(ElectionState { epoch: 1, leader_id: Some(1), voted: None, is_blank: false });
+    let election = Some(ElectionState { epoch: 1, leader_id: Some(1), voted: None, is_recovering: false });
     let mut node = Node::start(0, Loaded { election, ..formatted(&[0, 1, 2]) });
     let (id, ..) = node.sent().pop().expect("the follower fetches");
     let content = FetchedContent::Batches(vec![Batch { base_offset: 0, end_offset: 3, epoch: 1, voters: None }]);

@@ -72,7 +72,7 @@ fn an_empty_voter_and_an_outdated_voter_wait_for_the_third() {
 }
 
 #[test]
-fn a_voter_stays_blank_after_a_power_failure_at_any_point_of_its_copy() {
+fn a_voter_is_still_recovering_after_a_power_failure_at_any_point_of_its_copy() {
     for changes in (0..).step_by(3) {
         let mut was_interrupted = false;
         simulate(changes, 0, async |cluster| {
@@ -88,7 +88,7 @@ fn a_voter_stays_blank_after_a_power_failure_at_any_point_of_its_copy() {
             was_interrupted = cluster.nodes[wiped].disk.is_off();
             cluster.lose_power(&[wiped]).await;
             cluster.start(wiped).await.expect("a working disk");
-            assert_eq!(status(cluster, wiped), VoterStatus::Blank);
+            assert_eq!(status(cluster, wiped), VoterStatus::Recovering);
         });
         if !was_interrupted {
             return;
@@ -110,7 +110,7 @@ fn a_first_start_completes_after_a_power_failure_at_any_point() {
 }
 
 #[test]
-fn a_blank_voter_with_a_part_of_the_log_does_not_lead_as_the_only_voter() {
+fn a_recovering_voter_with_a_part_of_the_log_does_not_lead_as_the_only_voter() {
     simulate(21, 0, async |cluster| {
         let (leader, wiped) = started(cluster).await;
         cluster.stop(wiped).await;

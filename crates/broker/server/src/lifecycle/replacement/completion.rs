@@ -37,7 +37,7 @@ pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
 
 /// Makes a controller a voter, if it is an observer.
 pub(crate) async fn join_voters(broker: Arc<Broker>, endpoints: Vec<Listener>) {
-    let status = broker.node.quorum.voter_status().wait_for(|status| *status != VoterStatus::Blank).await;
+    let status = broker.node.quorum.voter_status().wait_for(|status| *status != VoterStatus::Recovering).await;
     if broker.node.config().node.roles.controller && status == Ok(VoterStatus::Observer) {
         become_voter(&broker, &endpoints).await;
     }

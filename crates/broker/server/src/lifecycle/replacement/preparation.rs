@@ -70,7 +70,7 @@ impl Preparation<'_> {
         Ok(())
     }
 
-    /// Sets an unusable metadata log aside, if another controller leads the cluster. The partitions stay. The node then starts blank.
+    /// Sets an unusable metadata log aside, if another controller leads the cluster. The partitions stay. The node then starts as a recovering voter.
     pub(crate) async fn set_metadata_log_aside(&self, reason: &StartError) -> Result<(), StartError> {
         let node = &self.config.node;
         tracing::warn!(%reason, "replacing node {}: looking for an active controller, to copy its metadata log", node.id);

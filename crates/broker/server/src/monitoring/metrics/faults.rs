@@ -67,9 +67,9 @@ pub(super) fn of_node(broker: &Broker) -> Vec<Family> {
             Value::whole(lost.count()),
         ),
         gauge(
-            "yeoul_controller_blank",
+            "yeoul_controller_recovering",
             "Whether this controller has an empty disk, and does not vote yet",
-            Value::flag(broker.node.is_blank_controller()),
+            Value::flag(broker.node.is_recovering_controller()),
         ),
         gauge(
             "yeoul_controller_observing",

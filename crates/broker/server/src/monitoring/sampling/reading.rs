@@ -55,7 +55,7 @@ pub(super) async fn take(broker: &Arc<Broker>) -> Reading {
         condition: Condition {
             has_hanging_disk: broker.node.health.has_hanging_disk.get(),
             is_isolated: broker.node.health.is_isolated.get(),
-            is_blank_controller: broker.node.is_blank_controller(),
+            is_recovering_controller: broker.node.is_recovering_controller(),
             is_observing_controller: broker.node.is_observing_controller(),
             leads_on_full_disk: leads_on_full_disk(broker),
             faults: [broker.partitions.faults(), broker.coordinators.deliveries.faults(broker.node.id)].concat(),

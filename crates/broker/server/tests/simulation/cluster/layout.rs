@@ -81,7 +81,7 @@ pub struct Layout {
     /// Whether the voters are in the metadata log (KIP-853) and not in the settings.
     has_logged_voters: bool,
     snapshot_bytes: u64,
-    /// Whether sessions and elections have their default timeouts, so that the nodes exchange pulses.
+    /// Whether sessions and elections have their default timeouts, so that the nodes exchange pings.
     pub has_default_timeouts: bool,
     pub changes: Changes,
     pub features: Features,

@@ -87,7 +87,7 @@ fn simulate_registry(seed: u64, settings: &[(&str, &str)]) -> Run {
 fn layout_of(seed: u64) -> Layout {
     let has_witness = seed % 4 == 3 || std::env::var_os("WITNESS").is_some();
     let mut layout = Layout::new(&SeededRandom::new(!seed), has_witness);
-    layout.has_default_timeouts = seed % 7 >= 5 || std::env::var_os("PULSES").is_some();
+    layout.has_default_timeouts = seed % 7 >= 5 || std::env::var_os("PINGS").is_some();
     layout.features.enable_switches(&SeededRandom::new(seed.rotate_left(21) ^ 0x5eed));
     if seed % 3 == 1 || std::env::var_os("ERASURES").is_some() {
         layout.features.enable(Feature::Erasures);

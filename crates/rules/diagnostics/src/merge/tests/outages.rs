@@ -93,9 +93,9 @@ fn clients_work_without_separate_controllers() {
 }
 
 #[test]
-fn a_cluster_with_a_blank_controller_cannot_spare_a_node() {
+fn a_cluster_with_a_recovering_controller_cannot_spare_a_node() {
     let mut cluster = healthy();
-    cluster.broker(2).condition.is_blank_controller = true;
+    cluster.broker(2).condition.is_recovering_controller = true;
     let sample = cluster.sample();
     assert!(text(&sample).starts_with("Warning: Controller 2 does not vote yet") && !sample.can_stop_node());
 }

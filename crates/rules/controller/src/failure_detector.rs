@@ -1,8 +1,8 @@
 //! Finds a silent node long before its session ends. `docs/decisions/membership.md` has the reasons.
 //!
-//! 1. In each round, each node sends a pulse to the active controller.
-//! 2. The controller suspects a broker without pulses, and names it in the responses to that broker's peers.
-//! 3. The peers probe the suspect. Their pulses say whether they miss it.
+//! 1. In each round, each node sends a ping to the active controller.
+//! 2. The controller suspects a broker without pings, and names it in the responses to that broker's peers.
+//! 3. The peers probe the suspect. Their pings say whether they miss it.
 //! 4. The broker is silent if the controller and all its peers miss it.
 //!
 //! Brokers also probe a controller that does not respond, so its successor has the evidence at once. The rules count rounds and not time.
@@ -16,13 +16,13 @@ use config::keys::broker::{
 };
 use metadata::{Image, Index};
 
-/// The shortest time between two calls of [`Pulses::next_round`].
-pub const PULSE_INTERVAL_MS: u64 = 250;
+/// The shortest time between two calls of [`FailureDetector::next_round`].
+pub const PING_INTERVAL_MS: u64 = 250;
 /// A node that takes part registers this feature. Its level stays 0.
 const FEATURE: &str = "yeoul.pulses";
 /// The rounds without a response after which a broker probes the controller's node.
 const UNANSWERED_ROUNDS: u32 = 2;
-/// The rounds without a pulse after which the controller suspects a broker.
+/// The rounds without a ping after which the controller suspects a broker.
 const SUSPECT_ROUNDS: u32 = 3;
 /// The rounds without a successful probe after which a peer misses a suspect.
 const PROBE_ROUNDS: u32 = 5;
@@ -34,12 +34,12 @@ const ELECTION_ROUNDS_MAX: u32 = 16;
 const SUSPECTS_MAX: usize = 3;
 
 /// Returns the feature for the registrations of this node, with its levels. `None` if the operator has chosen a session timeout.
-pub fn pulse_feature(config: &BrokerConfig) -> Option<(&'static str, i16, i16)> {
+pub fn ping_feature(config: &BrokerConfig) -> Option<(&'static str, i16, i16)> {
     (!config.values().is_set(BROKER_SESSION_TIMEOUT_MS)).then_some((FEATURE, 0, 1))
 }
 
-/// Whether the cluster has several brokers and a third node, and all its nodes have registered the [feature](pulse_feature).
-pub fn uses_pulses(image: &Image) -> bool {
+/// Whether the cluster has several brokers and a third node, and all its nodes have registered the [feature](ping_feature).
+pub fn uses_pings(image: &Image) -> bool {
     let cluster = &image.cluster;
     // Neither of two machines can replace the other early, so neither must count as isolated early.
     let has_third_node = cluster.brokers_and_witness().nth(2).is_some()
@@ -52,7 +52,7 @@ pub fn uses_pulses(image: &Image) -> bool {
 
 /// What one node knows about the silence of other nodes. All keys are node ids.
 #[derive(Clone, Debug, Default)]
-pub struct Pulses {
+pub struct FailureDetector {
     node_id: i32,
     /// The last known leader of the quorum.
     controller: Option<i32>,
@@ -66,10 +66,10 @@ pub struct Pulses {
     probes: BTreeMap<i32, u32>,
 }
 
-impl Pulses {
+impl FailureDetector {
     /// Starts without a controller.
-    pub fn new(node_id: i32) -> Pulses {
-        Pulses { node_id, ..Pulses::default() }
+    pub fn new(node_id: i32) -> FailureDetector {
+        FailureDetector { node_id, ..FailureDetector::default() }
     }
 
     /// Notes a new leader of the quorum. If it is this node, the silence of its predecessor still counts.
@@ -115,7 +115,7 @@ impl Pulses {
         self.quiet_rounds.entry(node_id).and_modify(|rounds| *rounds = 0);
     }
 
-    /// Handles a pulse with the brokers that its sender misses. Returns the brokers to probe, or `None` unless this node is the controller.
+    /// Handles a ping with the brokers that its sender misses. Returns the brokers to probe, or `None` unless this node is the controller.
     pub fn received(&mut self, sender: i32, missed: &[i32]) -> Option<Vec<i32>> {
         self.controller.filter(|id| *id == self.node_id)?;
         self.heard(sender);
@@ -152,7 +152,7 @@ impl Pulses {
         self.probes.entry(broker_id).and_modify(|rounds| *rounds = 0);
     }
 
-    /// The content of this node's next pulse.
+    /// The content of this node's next ping.
     pub fn missed(&self) -> Vec<i32> {
         self.probes.iter().filter(|(_, rounds)| **rounds >= PROBE_ROUNDS).map(|(id, _)| *id).collect()
     }

@@ -1,13 +1,13 @@
-//! The shell of [`Pulses`]: it sends and answers pulses, probes suspects, and reports silent nodes to the quorum and the controller.
+//! The shell of the [`FailureDetector`]: it sends and answers pings, probes suspects, and reports silent nodes to the quorum and the controller.
 //!
-//! A pulse waits for no disk and no commit, and the controller listener shares no budget with clients. So a busy node is not silent.
+//! A ping waits for no disk and no commit, and the controller listener shares no budget with clients. So a busy node is not silent.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use controller::{PULSE_INTERVAL_MS, Pulses, uses_pulses};
+use controller::{FailureDetector, PING_INTERVAL_MS, uses_pings};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use protocol::ErrorCode;
@@ -21,54 +21,54 @@ use crate::node::connection_pool::{ConnectionPool, Destination};
 use crate::node::inspect::{BROKER_CLIENT_ID, InspectRequest, Kind};
 use crate::node::outgoing::Route;
 
-const INTERVAL: Duration = Duration::from_millis(PULSE_INTERVAL_MS);
-/// After this time, a pulse or a probe tries a new connection.
+const INTERVAL: Duration = Duration::from_millis(PING_INTERVAL_MS);
+/// After this time, a ping or a probe tries a new connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs until it is canceled. It has no timer while the cluster uses no pulses.
+/// Runs until it is canceled. It has no timer while the cluster uses no pings.
 pub(crate) async fn run(node: Arc<Node>, membership: Arc<Membership>) {
     let mut published = node.published.clone();
-    while published.wait_for(|published| uses_pulses(&published.image)).await.is_ok() {
-        node.health.has_pulses.set(true);
+    while published.wait_for(|published| uses_pings(&published.image)).await.is_ok() {
+        node.health.has_pings.set(true);
         tokio::select! {
             biased;
-            _ = published.wait_for(|published| !uses_pulses(&published.image)) => {}
+            _ = published.wait_for(|published| !uses_pings(&published.image)) => {}
             () = run_rounds(&node, &membership) => {}
         }
-        node.health.has_pulses.set(false);
+        node.health.has_pings.set(false);
         node.quorum.set_silent_leader(None);
-        *membership.pulses.lock() = Pulses::new(node.id);
+        *membership.failure_detector.lock() = FailureDetector::new(node.id);
     }
 }
 
 async fn run_rounds(node: &Node, membership: &Membership) {
     let pool = ConnectionPool::new(Route::Controller, 1).with_client_id(BROKER_CLIENT_ID);
     let (mut leader, mut next_round) = (Leadership::default(), Instant::now() + INTERVAL);
-    let (mut pulse, mut probes, mut probing) = (FuturesUnordered::new(), FuturesUnordered::new(), BTreeSet::new());
+    let (mut ping, mut probes, mut probing) = (FuturesUnordered::new(), FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let is_pulse_due = tokio::select! {
+        let is_ping_due = tokio::select! {
             biased;
             next = next_leader(node, leader.clone()) => {
                 if let Some(id) = next.leader_id.filter(|_| (next.epoch, next.leader_id) != (leader.epoch, leader.leader_id)) {
-                    membership.pulses.lock().follow(&node.quorum.image().image, id);
+                    membership.failure_detector.lock().follow(&node.quorum.image().image, id);
                 }
                 leader = next;
-                pulse.clear();
+                ping.clear();
                 true
             }
-            Some(_) = pulse.next() => false,
+            Some(_) = ping.next() => false,
             Some(id) = probes.next() => {
                 probing.remove(&id);
                 continue;
             }
             () = sleep_until(next_round) => {
                 next_round = Instant::now() + INTERVAL;
-                membership.pulses.lock().next_round(&node.quorum.image().image);
-                pulse.is_empty()
+                membership.failure_detector.lock().next_round(&node.quorum.image().image);
+                ping.is_empty()
             }
         };
-        pulse.extend(is_pulse_due.then(|| send(node, membership, &pool, leader.clone())));
-        let probed = membership.pulses.lock().probed();
+        ping.extend(is_ping_due.then(|| send(node, membership, &pool, leader.clone())));
+        let probed = membership.failure_detector.lock().probed();
         probes.extend(probed.into_iter().filter(|id| probing.insert(*id)).map(|id| probe(node, membership, id)));
         report_silence(node, membership);
     }
@@ -78,28 +78,28 @@ async fn run_rounds(node: &Node, membership: &Membership) {
 async fn send(node: &Node, membership: &Membership, pool: &ConnectionPool, leader: Leadership) -> Option<()> {
     let leader_id = leader.leader_id.filter(|id| *id != node.id)?;
     let lease = pool.lease(node, &Destination { epoch: leader.epoch.into(), address: leader.address? }).await.ok()?;
-    let (incarnation_id, payload) = (membership.incarnation.id, encode(&membership.pulses.lock().missed()));
-    let request = InspectRequest { broker_id: node.id, incarnation_id, kind: Kind::Pulse as i8, payload };
+    let (incarnation_id, payload) = (membership.incarnation.id, encode(&membership.failure_detector.lock().missed()));
+    let request = InspectRequest { broker_id: node.id, incarnation_id, kind: Kind::Ping as i8, payload };
     let response = lease.call(&request, TIMEOUT).await.ok()?;
-    let mut pulses = membership.pulses.lock();
-    pulses.heard(leader_id);
+    let mut detector = membership.failure_detector.lock();
+    detector.heard(leader_id);
     (response.error_code == 0).then(|| {
-        pulses.probe(&decode(&response.payload));
+        detector.probe(&decode(&response.payload));
         node.health.note_contact(node.host.clock.uptime_ms());
     })
 }
 
 async fn probe(node: &Node, membership: &Membership, broker_id: i32) -> i32 {
     if node.reaches_broker(broker_id, TIMEOUT).await {
-        membership.pulses.lock().reached(broker_id);
+        membership.failure_detector.lock().reached(broker_id);
     }
     broker_id
 }
 
-/// Answers the pulse of a registered node. Fails with `NOT_CONTROLLER` unless this node leads the quorum.
+/// Answers the ping of a registered node. Fails with `NOT_CONTROLLER` unless this node leads the quorum.
 pub(crate) fn answer(node: &Node, membership: &Membership, request: &InspectRequest) -> Result<Bytes, ErrorCode> {
     let missed = decode(&request.payload);
-    let suspects = membership.pulses.lock().received(request.broker_id, &missed);
+    let suspects = membership.failure_detector.lock().received(request.broker_id, &missed);
     let leads = node.quorum.leadership().get().leader_id == Some(node.id);
     let suspects = suspects.filter(|_| leads).ok_or(ErrorCode::NotController)?;
     node.health.note_contact(node.host.clock.uptime_ms());
@@ -110,9 +110,9 @@ pub(crate) fn answer(node: &Node, membership: &Membership, request: &InspectRequ
 }
 
 fn report_silence(node: &Node, membership: &Membership) {
-    let pulses = membership.pulses.lock();
-    node.quorum.set_silent_leader(pulses.silent_controller(&node.config()));
-    if !pulses.silent_brokers(&node.quorum.image().image).is_empty() {
+    let detector = membership.failure_detector.lock();
+    node.quorum.set_silent_leader(detector.silent_controller(&node.config()));
+    if !detector.silent_brokers(&node.quorum.image().image).is_empty() {
         membership.controller.sessions_changed.notify_one();
     }
 }

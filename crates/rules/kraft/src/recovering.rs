@@ -1,10 +1,10 @@
-//! A blank controller started without a log and without `quorum-state`. It is new, or it has lost its disk with the votes and records that it
+//! A recovering voter has started without a log and without `quorum-state`. It is new, or it has lost its disk with the votes and records that it
 //! had confirmed. So it counts for no majority:
 //!
 //! - It votes only for a candidate with an empty log. Such a candidate needs all voters, so it wins only in a new cluster.
 //! - It fetches without its node id, and names no leader in its responses.
 //!
-//! It stops being blank when it votes or leads in a new cluster. In an existing cluster, it must first have the leader's whole log, and a
+//! Its recovery ends when it votes or leads in a new cluster. In an existing cluster, it must first have the leader's whole log, and a
 //! majority of the voters must name this leader. Then no forgotten vote has elected a newer leader.
 
 use std::collections::BTreeSet;
@@ -23,56 +23,58 @@ const VOTERS_WITHOUT_WAIT_MAX: usize = 3;
 
 impl Machine {
     /// Whether this node may have forgotten votes or records.
-    pub fn is_blank(&self) -> bool {
-        self.election.is_blank
+    pub fn is_recovering(&self) -> bool {
+        self.election.is_recovering
     }
 
-    /// Whether this node is blank and has a part of the log. The voters in this part can be outdated.
+    /// Whether this node is recovering and has a part of the log. The voters in this part can be outdated.
     pub(crate) fn is_copying(&self) -> bool {
-        self.is_blank() && !self.log.is_empty()
+        self.is_recovering() && !self.log.is_empty()
     }
 
     /// The sender of this node's fetches.
     pub(crate) fn fetcher(&self) -> ReplicaKey {
-        if self.is_blank() && !self.has(Fault::CountsBlankFetches) { NOBODY } else { self.key() }
+        if self.is_recovering() && !self.has(Fault::CountsFetchesWhileRecovering) { NOBODY } else { self.key() }
     }
 
-    /// Whether this blank node looks for the end of the leader's log. It waits until each election with a forgotten vote has ended.
+    /// Whether this recovering voter looks for the end of the leader's log. It waits until each election with a forgotten vote has ended.
     pub(crate) fn seeks_log_end(&self) -> bool {
         let can_hide_candidate = self.is_voter() && self.voters.latest().len() > VOTERS_WITHOUT_WAIT_MAX;
         let ballot_ms_max = 2 * self.settings.election_timeout_ms;
         let has_waited = !can_hide_candidate || self.now_ms >= self.started_ms + ballot_ms_max;
-        self.is_blank() && has_waited && !self.voters.latest().is_empty()
+        self.is_recovering() && has_waited && !self.voters.latest().is_empty()
     }
 
-    /// Notes that the leader has no further records. The leader is its own first witness.
+    /// Notes that the leader has no further records. Its response is the first confirmation.
     pub(crate) fn log_end_reached(&mut self) {
         let seeks_log_end = self.seeks_log_end();
         if let (Role::Follower(follower), Some(leader_id), true) =
             (&mut self.role, self.election.leader_id, seeks_log_end)
         {
-            follower.witnesses = Some(BTreeSet::new());
-            self.add_witness(leader_id);
+            follower.confirmed_by = Some(BTreeSet::new());
+            self.add_confirmation(leader_id);
         }
     }
 
     /// Asks the other voters for their leader, with fetches that they must reject.
-    pub(crate) fn ask_witnesses(&mut self, witnesses: &BTreeSet<i32>) {
+    pub(crate) fn request_confirmations(&mut self, confirmed_by: &BTreeSet<i32>) {
         let ids = self.voters.latest().iter().map(|voter| voter.key.id);
-        let missing = ids.filter(|id| *id != self.key().id && !witnesses.contains(id)).map(Destination::Node);
+        let missing = ids.filter(|id| *id != self.key().id && !confirmed_by.contains(id)).map(Destination::Node);
         let ready: Vec<_> = missing.filter(|voter| self.connections.is_ready(*voter, self.now_ms)).collect();
         ready.into_iter().for_each(|voter| self.send_fetch(voter));
     }
 
     /// Notes that a node has named the current leader.
-    pub(crate) fn add_witness(&mut self, id: i32) {
-        let (voters, needs_no_witness) = (self.voters.latest(), self.has(Fault::TrustsLeaderAlone));
-        let Role::Follower(Follower { witnesses: known @ Some(_), .. }) = &mut self.role else { return };
-        let witnesses = known.get_or_insert_default();
-        witnesses.insert(id);
-        if witnesses.iter().filter(|id| voters.voter(**id).is_some()).count() >= voters.majority() || needs_no_witness {
+    pub(crate) fn add_confirmation(&mut self, id: i32) {
+        let (voters, needs_no_majority) = (self.voters.latest(), self.has(Fault::TrustsLeaderAlone));
+        let Role::Follower(Follower { confirmed_by: known @ Some(_), .. }) = &mut self.role else { return };
+        let confirmed_by = known.get_or_insert_default();
+        confirmed_by.insert(id);
+        if confirmed_by.iter().filter(|id| voters.voter(**id).is_some()).count() >= voters.majority()
+            || needs_no_majority
+        {
             *known = None;
-            self.election.is_blank = false;
+            self.election.is_recovering = false;
             // The next fetch must not wait for a dead voter.
             self.connections.reset();
         }

@@ -1,9 +1,9 @@
-//! The nodes exchange pulses and probes, round by round.
+//! The nodes exchange pings and probes, round by round.
 
 use std::collections::BTreeMap;
 
 use config::BrokerConfig;
-use controller::{Pulses, controller_registration, pulse_feature, uses_pulses};
+use controller::{FailureDetector, controller_registration, ping_feature, uses_pings};
 use protocol::messages::ControllerRegistrationRequest;
 use protocol::messages::broker_registration_request::Feature;
 
@@ -12,7 +12,7 @@ use crate::brokers::shell::{Shell, registration};
 
 struct Nodes {
     shell: Shell,
-    pulses: BTreeMap<i32, Pulses>,
+    detectors: BTreeMap<i32, FailureDetector>,
     controller: i32,
 }
 
@@ -21,26 +21,27 @@ impl Nodes {
     fn new(brokers: i32, replicas: &[i32]) -> Nodes {
         let mut shell = cluster(&[replicas], &[]);
         (4..=brokers).for_each(|id| start(&mut shell, id, false));
-        let mut nodes = Nodes { shell, pulses: (1..=brokers).map(|id| (id, Pulses::new(id))).collect(), controller: 1 };
+        let mut nodes =
+            Nodes { shell, detectors: (1..=brokers).map(|id| (id, FailureDetector::new(id))).collect(), controller: 1 };
         nodes.elect(1);
         nodes
     }
 
     fn elect(&mut self, id: i32) {
         self.controller = id;
-        self.pulses.values_mut().for_each(|pulses| pulses.follow(self.shell.image(), id));
+        self.detectors.values_mut().for_each(|detector| detector.follow(self.shell.image(), id));
     }
 
-    fn node(&mut self, id: i32) -> &mut Pulses {
-        self.pulses.get_mut(&id).expect("the node exists")
+    fn node(&mut self, id: i32) -> &mut FailureDetector {
+        self.detectors.get_mut(&id).expect("the node exists")
     }
 
     /// Returns the silent brokers after the last round. `is_cut` receives the lower id of a link first.
     fn run(&mut self, rounds: usize, is_cut: impl Fn([i32; 2]) -> bool) -> Vec<i32> {
         let (controller, works) = (self.controller, |a: i32, b: i32| a != b && !is_cut([a.min(b), a.max(b)]));
         for _ in 0..rounds {
-            self.pulses.values_mut().for_each(|pulses| pulses.next_round(self.shell.image()));
-            for id in 1..=self.pulses.len() as i32 {
+            self.detectors.values_mut().for_each(|detector| detector.next_round(self.shell.image()));
+            for id in 1..=self.detectors.len() as i32 {
                 if works(id, controller) {
                     let missed = self.node(id).missed();
                     let suspects = self.node(controller).received(id, &missed).expect("the node leads");
@@ -51,7 +52,7 @@ impl Nodes {
                 node.probed().into_iter().filter(|other| works(id, *other)).for_each(|other| node.reached(other));
             }
         }
-        self.pulses[&controller].silent_brokers(self.shell.image())
+        self.detectors[&controller].silent_brokers(self.shell.image())
     }
 }
 
@@ -125,36 +126,36 @@ fn the_successor_of_a_silent_controller_needs_one_round() {
     assert_eq!(nodes.run(1, without(1)), [1]);
 }
 
-/// Returns whether the cluster uses pulses afterwards.
+/// Returns whether the cluster uses pings afterwards.
 fn register_broker(shell: &mut Shell, id: i32, setting: Option<&'static str>) -> bool {
     let mut request = registration(id, shell.next_offset as u64, -1);
-    request.features.extend(pulse_feature(&config(setting)).map(|(name, min, max)| Feature {
+    request.features.extend(ping_feature(&config(setting)).map(|(name, min, max)| Feature {
         name: name.into(),
         min_supported_version: min,
         max_supported_version: max,
     }));
     assert_eq!(shell.register(&request).error_code, 0);
-    uses_pulses(shell.image())
+    uses_pings(shell.image())
 }
 
 #[test]
-fn two_brokers_use_pulses_only_beside_a_third_node() {
+fn two_brokers_use_pings_only_beside_a_third_node() {
     let mut shell = Shell::new(&[]);
     assert_eq!([1, 2].map(|id| register_broker(&mut shell, id, None)), [false, false]);
     for (controller_id, expected) in [(1, false), (2, false), (9, true)] {
         let features = controller::controller_features(&config(None));
         let request = ControllerRegistrationRequest { controller_id, features, ..Default::default() };
         shell.run(|_, context, _| controller_registration(context.image, &request));
-        assert_eq!(uses_pulses(shell.image()), expected, "with controller {controller_id}");
+        assert_eq!(uses_pings(shell.image()), expected, "with controller {controller_id}");
     }
 }
 
 #[test]
-fn one_node_with_its_own_session_timeout_or_of_another_program_ends_the_pulses() {
+fn one_node_with_its_own_session_timeout_or_of_another_program_ends_the_pings() {
     let mut shell = Shell::new(&[]);
     let steps = [(1, None), (2, None), (3, None), (3, Some("broker.session.timeout.ms")), (3, None)];
     assert_eq!(steps.map(|(id, setting)| register_broker(&mut shell, id, setting)), [false, false, true, false, true]);
     let other = ControllerRegistrationRequest { controller_id: 9, ..Default::default() };
     shell.run(|_, context, _| controller_registration(context.image, &other));
-    assert!(!uses_pulses(shell.image()));
+    assert!(!uses_pings(shell.image()));
 }
