@@ -26,7 +26,7 @@ from tests.harness.object_stores import SeaweedFs
 from tests.storage.tiering.tiers import EARLIEST_LOCAL, LATEST_TIERED, Directory, History, TieredCluster
 
 PAIRS, READS, WAIT_SECONDS_MAX = int(os.environ.get("PAIRS", "15")), 3, 1200
-# A prompt start of uploads and deletions. Pieces would upload a varying part of the records a second time.
+# A prompt start of uploads and deletions. Tail backups would upload a varying part of the records a second time.
 PROPERTIES = {"remote.log.manager.task.interval.ms": 500, "log.retention.check.interval.ms": 500, "log.initial.task.delay.ms": 0,
               "log.segment.delete.delay.ms": 0, "yeoul.tier.backup.interval.ms": 3_600_000}
 SEGMENT_BYTES = max(1 << 20, int(SCALE * 200e6))

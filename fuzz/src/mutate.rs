@@ -69,8 +69,8 @@ fn insert_elements(bytes: &mut Vec<u8>, at: usize, source: &mut Source) {
 }
 
 fn repeat(bytes: &mut Vec<u8>, from: usize, to: usize, source: &mut Source) {
-    let piece = bytes[from..to].repeat(1 + source.below(200));
-    bytes.splice(to..to, piece);
+    let chunk = bytes[from..to].repeat(1 + source.below(200));
+    bytes.splice(to..to, chunk);
 }
 
 fn splice(bytes: &mut Vec<u8>, at: usize, other: &[u8], source: &mut Source) {

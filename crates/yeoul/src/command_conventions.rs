@@ -78,9 +78,9 @@ fn calls(examples: &str) -> Vec<Vec<String>> {
 
 /// Splits a line into words. Blanks in quotes do not separate words.
 fn words(line: &str) -> Vec<String> {
-    let pieces = line.split('\'').enumerate();
+    let parts = line.split('\'').enumerate();
     let marked: String =
-        pieces.map(|(at, piece)| if at % 2 == 1 { piece.replace(' ', "\0") } else { piece.to_owned() }).collect();
+        parts.map(|(at, part)| if at % 2 == 1 { part.replace(' ', "\0") } else { part.to_owned() }).collect();
     marked.split_whitespace().map(|word| word.replace('\0', " ")).collect()
 }
 

@@ -56,13 +56,13 @@ class Scenario:
         return self.cluster.producer(self.site.requests_topic if self.with_service else self.site.events_topic)
 
     def send(self, until, crash=None):
-        """Sends the next requests in 20 pieces. With `crash`, the pauses make sure that records flow when it happens."""
+        """Sends the next requests in 20 portions. With `crash`, the pauses make sure that records flow when it happens."""
         producer, first = self.producer(), self.sent
-        for piece in range(1, 21):
-            end = first + (until - first) * piece // 20
+        for portion in range(1, 21):
+            end = first + (until - first) * portion // 20
             producer.send((self.requests if self.with_service else self.events)[self.sent:end])
             self.sent = end
-            if crash and piece == 10:
+            if crash and portion == 10:
                 crash()
             elif crash:
                 time.sleep(0.05)

@@ -39,33 +39,33 @@ def wait_until_erased(topic, erasure_id, *secrets):
 
 
 def erasure(cluster):
-    """an erasure rewrites only its objects and pieces, also with remote.log.copy.disable, and no restore brings a record back"""
+    """an erasure rewrites only its objects and tail backups, also with remote.log.copy.disable, and no restore brings a record back"""
     topic = History(cluster, "erased").add(100)
     old, in_object = add_secret(topic, "zstd")
     topic.add(100).wait_until_only_in_tier().keep_local()
-    new, in_piece = add_secret(topic)
-    cluster.until(lambda: holders(topic, in_piece, ".piece"), "a piece has the record")
+    new, in_tail_backup = add_secret(topic)
+    cluster.until(lambda: holders(topic, in_tail_backup, ".piece"), "a tail backup has the record")
     topic.configure({"remote.log.copy.disable": "true"})
-    before, (affected,), (piece,) = set(topic.objects(".log")), holders(topic, in_object, ".log"), holders(topic, in_piece)
-    unfiltered = cluster.store.read(piece)
+    before, (affected,), (tail_backup,) = set(topic.objects(".log")), holders(topic, in_object, ".log"), holders(topic, in_tail_backup)
+    unfiltered = cluster.store.read(tail_backup)
     # Failed writes leave such files. This object has the number of the next manifest.
     folder, _, manifest = topic.objects(".manifest")[-1].rpartition("/")
-    for key in (f"{piece}#1", f"{folder}/{new:020}.{int(manifest[:10]) + 1}.{0:016}.log"):
+    for key in (f"{tail_backup}#1", f"{folder}/{new:020}.{int(manifest[:10]) + 1}.{0:016}.log"):
         (cluster.store.path / key).write_bytes(unfiltered)
     (erasure_id,) = erase_offsets(topic.leader(), topic.name, [old, new])
-    wait_until_erased(topic, erasure_id, in_object, in_piece)
+    wait_until_erased(topic, erasure_id, in_object, in_tail_backup)
     same(before - set(topic.objects()), {affected})
     topic.check_records()
     # The store completes a write that had timed out: while the cluster runs, and after its loss.
     late = cluster.store.path.with_name("late")
     late.write_bytes(unfiltered)
-    late.rename(cluster.store.path / piece)
-    cluster.until(lambda: not contains(cluster.store.read(piece), in_piece), "the leader has rewritten the late piece")
+    late.rename(cluster.store.path / tail_backup)
+    cluster.until(lambda: not contains(cluster.store.read(tail_backup), in_tail_backup), "the leader has rewritten the late tail backup")
     cluster.kill()
-    (cluster.store.path / piece).write_bytes(unfiltered)
+    (cluster.store.path / tail_backup).write_bytes(unfiltered)
     with TieredCluster(f"{cluster.home}/new", [node.roles for node in cluster.nodes], cluster.store, cluster.properties) as topic.cluster:
         restore(topic.cluster)
-        same(holders(topic.check_records(), in_piece), [piece])
+        same(holders(topic.check_records(), in_tail_backup), [tail_backup])
 
 
 def pending_erasures(cluster):
@@ -90,7 +90,7 @@ def pending_erasures(cluster):
 
 
 def throttled(cluster):
-    """pieces pass a throttled upload, an open transaction and a new leader, and an erasure does not wait for the quota"""
+    """tail backups pass a throttled upload, an open transaction and a new leader, and an erasure does not wait for the quota"""
     def is_restorable():
         return restore(cluster, "--dry-run")[1].get((topic.name, 0), 0) > max(topic.expected)
     cluster.yeoul("configs", "--alter", "--broker-defaults", "--add-config", f"{QUOTA}=1000")
@@ -101,11 +101,11 @@ def throttled(cluster):
     producer.begin_transaction()
     topic.send(producer, 1)
     topic.add(10)
-    cluster.until(lambda: any("/metadata." in key for key in cluster.store.keys()) and is_restorable(), "the pieces have all records")
+    cluster.until(lambda: any("/metadata." in key for key in cluster.store.keys()) and is_restorable(), "the tail backups have all records")
     topic.leader().kill()
     topic.leader()
     topic.add(10)
-    cluster.until(is_restorable, "the next leader continues the pieces")
+    cluster.until(is_restorable, "the next leader continues the tail backups")
     bases = [key.rpartition("/")[2][:20] for key in topic.objects(".piece")]
     same(len(set(bases)), len(bases))
     cluster.start()
@@ -118,10 +118,10 @@ def throttled(cluster):
 
 
 def wrong_store(cluster):
-    """an erasure stays pending in a wrong, empty store, also if only a piece has the record"""
+    """an erasure stays pending in a wrong, empty store, also if only a tail backup has the record"""
     topic, store = History(cluster, "unmounted").keep_local(), cluster.store.path
     offset, secret = add_secret(topic)
-    cluster.until(lambda: holders(topic, secret, ".piece"), "a piece has the record")
+    cluster.until(lambda: holders(topic, secret, ".piece"), "a tail backup has the record")
     cluster.kill()
     right = store.rename(store.with_name("right"))
     store.mkdir()

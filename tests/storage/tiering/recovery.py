@@ -17,7 +17,7 @@ from tests.storage.tiering.tiers import EARLIEST_LOCAL, SHORT_INTERVALS, Directo
 from tests.storage.tiering.total_loss import AUTHORIZER, billing
 from tests.storage.tiering.uploads import wait_for_adoption
 
-ONLY_PIECES = {"local.retention.ms": -2, "segment.index.bytes": 1 << 20}
+ONLY_TAIL_BACKUPS = {"local.retention.ms": -2, "segment.index.bytes": 1 << 20}
 READ_ONLY = {"remote.log.copy.disable": "true", "local.retention.ms": -2, "local.retention.bytes": -2}
 OPEN_WITHOUT_ACLS = {"authorizer.class.name": AUTHORIZER["authorizer.class.name"], "allow.everyone.if.no.acl.found": "true"}
 
@@ -56,7 +56,7 @@ def committed(cluster, topic):
 
 def rehearsal(cluster):
     """a single node restores a live cluster, ends its open transaction, and repeats without undoing anything"""
-    old, recent = History(cluster, "old").add().wait_until_only_in_tier(), History(cluster, "recent", configs=ONLY_PIECES)
+    old, recent = History(cluster, "old").add().wait_until_only_in_tier(), History(cluster, "recent", configs=ONLY_TAIL_BACKUPS)
     cluster.create_topic("taken", partitions=1)
     producer = cluster.transactional_producer("open")
     producer.begin_transaction()
@@ -97,7 +97,7 @@ def rehearsal(cluster):
 def damage(cluster):
     """a damaged or missing file fails the dry run, and only --accept-loss restores its topic"""
     history = History(cluster, "history").add().wait_until_only_in_tier().keep_local()
-    history.configure(ONLY_PIECES)
+    history.configure(ONLY_TAIL_BACKUPS)
     history.add(10)
     cluster.yeoul("acls", "--add", "--allow-principal", "User:admin", "--cluster", "--operation", "Alter")
     wait_for_backup(cluster, ends={"history": 210}, acls=1)
@@ -126,7 +126,7 @@ def second_loss(cluster):
     # The objects from before the erasure return, as if it had been pending.
     folder = (cluster.store.path / history.objects(".log")[0]).parent
     history.wait_until_no_garbage()
-    # The broker is about to remove the emptied folder of pieces.
+    # The broker is about to remove the emptied folder of tail backups.
     saved = shutil.copytree(folder, Path(cluster.home, "saved"), ignore=shutil.ignore_patterns("pieces"))
     cluster.yeoul("erase", "--topic", "history", "--key", "k7", "--execute")
     secret = history.expected.pop(7)
@@ -167,7 +167,7 @@ def failovers(cluster):
 
 def old_directory(cluster):
     """after each start from old copies of all directories, a restore has exactly the new records, topics and offsets"""
-    recent, tiered = History(cluster, "recent", configs=ONLY_PIECES).add(10), History(cluster, "tiered")
+    recent, tiered = History(cluster, "recent", configs=ONLY_TAIL_BACKUPS).add(10), History(cluster, "tiered")
     cluster.transactional_producer("known")
     cluster.stop()
     copies = {node.data: shutil.copytree(node.data, Path(cluster.home, f"copy-{node.id}")) for node in cluster.nodes}

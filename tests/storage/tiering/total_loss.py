@@ -18,7 +18,7 @@ from tests.harness.isolation import check_none_hangs, read_committed
 from tests.storage.tiering.tiers import LATEST_TIERED, TIERED, History, TieredCluster
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
-# The segment of `quiet` never closes, so only pieces have its records.
+# The segment of `quiet` never closes, so only tail backups have its records.
 PARTITIONS = [("orders", 0), ("orders", 1), ("orders", 2), ("quiet", 0)]
 LOST_SECONDS_MAX = 70
 

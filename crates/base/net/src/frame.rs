@@ -218,13 +218,13 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_assembled_from_pieces_of_any_size() {
+    fn frames_are_assembled_from_chunks_of_any_size() {
         let wire = [framed(b"one"), framed(&[7; 100_000]), framed(b"three")].concat();
         for step in [1, 2, 3, 5, 4096, 65_537, wire.len()] {
             let (mut frame_reader, budget) = frame_reader();
             let mut frames = VecDeque::new();
-            for piece in wire.chunks(step) {
-                frame_reader.push(piece, &mut frames).unwrap();
+            for chunk in wire.chunks(step) {
+                frame_reader.push(chunk, &mut frames).unwrap();
             }
             let bodies: Vec<usize> = frames.iter().map(|frame| frame.bytes.len()).collect();
             assert_eq!(bodies, [3, 100_000, 5]);
@@ -238,7 +238,7 @@ mod tests {
     fn a_frame_needs_no_more_memory_than_its_size_and_can_be_changed_in_place() {
         let (mut frame_reader, budget) = frame_reader();
         let mut frames = VecDeque::new();
-        framed(&[1; 70_000]).chunks(16_384).for_each(|piece| frame_reader.push(piece, &mut frames).unwrap());
+        framed(&[1; 70_000]).chunks(16_384).for_each(|chunk| frame_reader.push(chunk, &mut frames).unwrap());
         assert_eq!(budget.used(), 70_000 + OVERHEAD_BYTES);
         assert!(frames[0].bytes.is_unique());
     }

@@ -38,7 +38,7 @@ impl Part {
     }
 }
 
-enum Piece {
+enum Chunk {
     Written(BytesMut),
     Shared(Bytes),
     External { len: usize, id: u32 },
@@ -49,9 +49,9 @@ enum Piece {
 /// The parameter `flexible` selects compact lengths: unsigned varints of the length plus one.
 #[derive(Default)]
 pub struct Writer {
-    pieces: Vec<Piece>,
+    chunks: Vec<Chunk>,
     buf: BytesMut,
-    /// Bytes in `pieces`.
+    /// Bytes in `chunks`.
     len_before: usize,
 }
 
@@ -68,8 +68,8 @@ impl Writer {
 
     /// Returns the number of bytes that were copied. They exclude the records that became separate parts.
     pub fn copied_len(&self) -> usize {
-        let copied = |piece: &Piece| if let Piece::Written(bytes) = piece { bytes.len() } else { 0 };
-        self.buf.len() + self.pieces.iter().map(copied).sum::<usize>()
+        let copied = |chunk: &Chunk| if let Chunk::Written(bytes) = chunk { bytes.len() } else { 0 };
+        self.buf.len() + self.chunks.iter().map(copied).sum::<usize>()
     }
 
     /// Whether nothing has been written.
@@ -85,21 +85,21 @@ impl Writer {
         let len = i32::try_from(self.len()).map_err(|_| EncodeError::TooLong(self.len()))?;
         self.cut();
         let prefix = Bytes::copy_from_slice(&len.to_be_bytes());
-        Ok(std::iter::once(Part::Bytes(prefix)).chain(self.pieces.into_iter().map(Part::from)).collect())
+        Ok(std::iter::once(Part::Bytes(prefix)).chain(self.chunks.into_iter().map(Part::from)).collect())
     }
 
     /// Returns all bytes in one buffer, without external records.
     pub fn into_bytes(mut self) -> Bytes {
-        if self.pieces.is_empty() {
+        if self.chunks.is_empty() {
             return self.buf.freeze();
         }
         self.cut();
         let mut whole = BytesMut::with_capacity(self.len_before);
-        for piece in &self.pieces {
-            match piece {
-                Piece::Written(bytes) => whole.extend_from_slice(bytes),
-                Piece::Shared(bytes) => whole.extend_from_slice(bytes),
-                Piece::External { .. } => {}
+        for chunk in &self.chunks {
+            match chunk {
+                Chunk::Written(bytes) => whole.extend_from_slice(bytes),
+                Chunk::Shared(bytes) => whole.extend_from_slice(bytes),
+                Chunk::External { .. } => {}
             }
         }
         whole.freeze()
@@ -224,7 +224,7 @@ impl Writer {
             Records::External { len, id } => {
                 self.cut();
                 self.len_before += len;
-                self.pieces.push(Piece::External { len: *len, id: *id });
+                self.chunks.push(Chunk::External { len: *len, id: *id });
             }
         }
         Ok(())
@@ -318,24 +318,24 @@ impl Writer {
         }
         self.cut();
         self.len_before += bytes.len();
-        self.pieces.push(Piece::Shared(bytes.clone()));
+        self.chunks.push(Chunk::Shared(bytes.clone()));
     }
 
-    /// Closes the current buffer, so that another piece can follow it.
+    /// Closes the current buffer, so that another chunk can follow it.
     fn cut(&mut self) {
         if !self.buf.is_empty() {
             self.len_before += self.buf.len();
-            self.pieces.push(Piece::Written(self.buf.split()));
+            self.chunks.push(Chunk::Written(self.buf.split()));
         }
     }
 }
 
-impl From<Piece> for Part {
-    fn from(piece: Piece) -> Part {
-        match piece {
-            Piece::Written(bytes) => Part::Bytes(bytes.freeze()),
-            Piece::Shared(bytes) => Part::Bytes(bytes),
-            Piece::External { len, id } => Part::External { len, id },
+impl From<Chunk> for Part {
+    fn from(chunk: Chunk) -> Part {
+        match chunk {
+            Chunk::Written(bytes) => Part::Bytes(bytes.freeze()),
+            Chunk::Shared(bytes) => Part::Bytes(bytes),
+            Chunk::External { len, id } => Part::External { len, id },
         }
     }
 }

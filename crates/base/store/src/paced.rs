@@ -1,4 +1,4 @@
-//! Writes and reads large files of a directory in small pieces, with pauses for a broker on the same disk.
+//! Writes and reads large files of a directory in small chunks, with pauses for a broker on the same disk.
 //!
 //! A disk completes a flush only after all earlier writes. A large file that is flushed at once therefore stalls the broker's producers.
 //! All functions block their thread, which belongs to a single table, merge or upload.
@@ -11,36 +11,36 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use rustix::fs::{Advice, OFlags, fadvise, fcntl_setfl};
 
 /// A fast disk flushes this size in about a millisecond.
-const PIECE_BYTES_MIN: usize = 256 << 10;
-const PIECE_BYTES_MAX: usize = 8 << 20;
-/// A disk with a high latency gets pieces that reach 64 MB/s. A rate above the disk's bandwidth would grow each piece to the maximum.
+const CHUNK_BYTES_MIN: usize = 256 << 10;
+const CHUNK_BYTES_MAX: usize = 8 << 20;
+/// A disk with a high latency gets chunks that reach 64 MB/s. A rate above the disk's bandwidth would grow each chunk to the maximum.
 const BYTES_PER_MICROSECOND: u128 = 64;
 /// A file uses a third of the disk's time.
 const PAUSE_FACTOR: u32 = 2;
 /// A single stall of the disk must not delay a query three times as long.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-const DIRECT_PIECE_BYTES: usize = 1 << 20;
+const DIRECT_CHUNK_BYTES: usize = 1 << 20;
 const DIRECT_ALIGNMENT: usize = 4096;
 
-/// The size of the next piece of a file.
+/// The size of the next chunk of a file.
 struct Pace {
-    piece_bytes: usize,
-    /// The durations of the last pieces. The shortest shows the disk's speed without stalls.
+    chunk_bytes: usize,
+    /// The durations of the last chunks. The shortest shows the disk's speed without stalls.
     recent: [Duration; 4],
 }
 
 impl Pace {
-    const START: Pace = Pace { piece_bytes: PIECE_BYTES_MIN, recent: [Duration::MAX; 4] };
+    const START: Pace = Pace { chunk_bytes: CHUNK_BYTES_MIN, recent: [Duration::MAX; 4] };
 
-    /// Records the duration of a piece, and returns the pause before the next piece.
+    /// Records the duration of a chunk, and returns the pause before the next chunk.
     fn record(&mut self, took: Duration) -> Duration {
         self.recent.rotate_right(1);
         self.recent[0] = took;
         let fastest = self.recent.into_iter().fold(took, Duration::min);
-        // A piece at most doubles, because the first pieces may have been slow by chance.
-        let limit = PIECE_BYTES_MAX.min(2 * self.piece_bytes);
+        // A chunk at most doubles, because the first chunks may have been slow by chance.
+        let limit = CHUNK_BYTES_MAX.min(2 * self.chunk_bytes);
         let wanted = usize::try_from(fastest.as_micros() * BYTES_PER_MICROSECOND).unwrap_or(limit);
-        self.piece_bytes = wanted.clamp(PIECE_BYTES_MIN, limit);
+        self.chunk_bytes = wanted.clamp(CHUNK_BYTES_MIN, limit);
         PAUSE_MAX.min(took * PAUSE_FACTOR)
     }
 
@@ -78,10 +78,10 @@ impl PacedFile {
         &self.path
     }
 
-    /// Appends bytes, and flushes each full piece.
+    /// Appends bytes, and flushes each full chunk.
     pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while let Some((piece, rest)) = bytes.split_at_checked(self.pace.piece_bytes - self.unflushed_bytes) {
-            self.file.write_all(piece)?;
+        while let Some((chunk, rest)) = bytes.split_at_checked(self.pace.chunk_bytes - self.unflushed_bytes) {
+            self.file.write_all(chunk)?;
             self.pace.pause_after(|| self.file.sync_data())?;
             evict(&self.file);
             (bytes, self.unflushed_bytes) = (rest, 0);
@@ -106,39 +106,39 @@ impl Drop for PacedFile {
     }
 }
 
-/// A [`PacedFile`] that bypasses the page cache. Its pieces need no flushes of their own, which halves the CPU time of a large file.
+/// A [`PacedFile`] that bypasses the page cache. Its chunks need no flushes of their own, which halves the CPU time of a large file.
 pub(crate) struct DirectFile {
     paced: PacedFile,
-    /// Has the next piece from `start` on, which is an aligned address.
+    /// Has the next chunk from `start` on, which is an aligned address.
     buffer: Vec<u8>,
     start: usize,
 }
 
 impl DirectFile {
     pub(crate) fn create(path: &Path) -> io::Result<DirectFile> {
-        let mut buffer = Vec::<u8>::with_capacity(DIRECT_ALIGNMENT + DIRECT_PIECE_BYTES);
+        let mut buffer = Vec::<u8>::with_capacity(DIRECT_ALIGNMENT + DIRECT_CHUNK_BYTES);
         buffer.resize(buffer.as_ptr().align_offset(DIRECT_ALIGNMENT), 0);
         Ok(DirectFile { paced: PacedFile::create(path)?, start: buffer.len(), buffer })
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while let Some(missing) = bytes.split_off(..self.start + DIRECT_PIECE_BYTES - self.buffer.len()) {
+        while let Some(missing) = bytes.split_off(..self.start + DIRECT_CHUNK_BYTES - self.buffer.len()) {
             self.buffer.extend_from_slice(missing);
-            self.write_piece()?;
+            self.write_chunk()?;
             self.buffer.truncate(self.start);
         }
         self.buffer.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn write_piece(&mut self) -> io::Result<()> {
-        let (paced, piece, mut written) = (&mut self.paced, &self.buffer[self.start..], 0);
+    fn write_chunk(&mut self) -> io::Result<()> {
+        let (paced, chunk, mut written) = (&mut self.paced, &self.buffer[self.start..], 0);
         if fcntl_setfl(&paced.file, OFlags::DIRECT).is_ok() {
             // Some file systems reject only the write. The usual write below reports all other errors.
-            let _ = paced.pace.pause_after(|| paced.file.write(piece).map(|bytes| written = bytes));
+            let _ = paced.pace.pause_after(|| paced.file.write(chunk).map(|bytes| written = bytes));
             fcntl_setfl(&paced.file, OFlags::empty())?;
         }
-        paced.write(&piece[written..])
+        paced.write(&chunk[written..])
     }
 
     pub(crate) fn finish(&mut self) -> io::Result<()> {
@@ -150,12 +150,12 @@ impl DirectFile {
 /// Returns the content of a file that does not change.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
-    // Readahead would send larger requests than the pieces. The read also works without this advice.
+    // Readahead would send larger requests than the chunks. The read also works without this advice.
     let _ = fadvise(&file, 0, None, Advice::Random);
     let mut content = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
     let (mut pace, mut unread) = (Pace::START, &mut content[..]);
-    while let Some(piece) = unread.split_off_mut(..pace.piece_bytes) {
-        pace.pause_after(|| file.read_exact(piece))?;
+    while let Some(chunk) = unread.split_off_mut(..pace.chunk_bytes) {
+        pace.pause_after(|| file.read_exact(chunk))?;
     }
     file.read_exact(unread)?;
     evict(&file);
@@ -171,17 +171,17 @@ fn evict(file: &File) {
 mod tests {
     use super::*;
 
-    /// Returns the sizes in KiB that follow pieces of these durations in milliseconds.
+    /// Returns the sizes in KiB that follow chunks of these durations in milliseconds.
     fn sizes_after<const N: usize>(durations: [u64; N]) -> [usize; N] {
         let mut pace = Pace::START;
         durations.map(|millis| {
             pace.record(Duration::from_millis(millis));
-            pace.piece_bytes >> 10
+            pace.chunk_bytes >> 10
         })
     }
 
     #[test]
-    fn only_a_disk_that_stays_slow_gets_large_pieces() {
+    fn only_a_disk_that_stays_slow_gets_large_chunks() {
         assert_eq!(sizes_after([1, 200, 1]), [256; 3]);
         assert_eq!(sizes_after([200, 1, 200]), [512, 256, 256]);
         assert_eq!(sizes_after([1, 10, 10, 10, 10, 10]), [256, 256, 256, 256, 512, 625]);
@@ -189,31 +189,31 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_with_a_low_bandwidth_keeps_small_pieces() {
+    fn a_disk_with_a_low_bandwidth_keeps_small_chunks() {
         let mut pace = Pace::START;
         for _ in 0..100 {
             // A latency of 1 ms, and 125 MB/s.
-            pace.record(Duration::from_micros(1000 + pace.piece_bytes as u64 / 125));
+            pace.record(Duration::from_micros(1000 + pace.chunk_bytes as u64 / 125));
         }
-        assert_eq!(pace.piece_bytes, PIECE_BYTES_MIN);
+        assert_eq!(pace.chunk_bytes, CHUNK_BYTES_MIN);
     }
 
     #[test]
-    fn a_pause_is_twice_as_long_as_its_piece_up_to_a_limit() {
+    fn a_pause_is_twice_as_long_as_its_chunk_up_to_a_limit() {
         let mut pace = Pace::START;
         let pauses = [1, 30, 5000].map(|millis| pace.record(Duration::from_millis(millis)).as_millis());
         assert_eq!(pauses, [2, 60, 100]);
     }
 
     #[test]
-    fn writes_of_any_size_keep_their_order_and_leave_less_than_a_piece_unflushed() {
+    fn writes_of_any_size_keep_their_order_and_leave_less_than_a_chunk_unflushed() {
         let folder = tempfile::tempdir().unwrap();
         let (path, mut content) = (folder.path().join("data/file"), Vec::new());
         let mut file = PacedFile::create(&path).unwrap();
-        for size in [0, PIECE_BYTES_MIN, 1, PIECE_BYTES_MIN - 2, 7, 3 * PIECE_BYTES_MIN] {
+        for size in [0, CHUNK_BYTES_MIN, 1, CHUNK_BYTES_MIN - 2, 7, 3 * CHUNK_BYTES_MIN] {
             let bytes = Vec::from_iter((content.len()..).take(size).map(|at| (at % 251) as u8));
             file.write(&bytes).unwrap();
-            assert!(file.unflushed_bytes < file.pace.piece_bytes);
+            assert!(file.unflushed_bytes < file.pace.chunk_bytes);
             content.extend(bytes);
         }
         assert!(file.pace.recent[0] < Duration::MAX);

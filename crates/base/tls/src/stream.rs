@@ -1,6 +1,6 @@
 //! A TLS session on a stream.
 //!
-//! rustls asks for 4 KiB at a time. This stream reads larger pieces from the socket, into a buffer that all connections of a thread share.
+//! rustls asks for 4 KiB at a time. This stream reads larger chunks from the socket, into a buffer that all connections of a thread share.
 
 use std::cell::RefCell;
 use std::io::{self, BufRead, IoSlice, Write};

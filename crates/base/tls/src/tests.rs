@@ -221,9 +221,9 @@ async fn bytes_arrive_unchanged_through_pipes_and_reads_of_any_size() {
         let (mut reader, mut writer) = (accepted.unwrap().stream, connected.unwrap());
         let sent: Vec<u8> = (0..total).map(|at| (at % 251) as u8).collect();
         let receive = async {
-            let (mut received, mut piece) = (Vec::new(), vec![0; read_bytes]);
-            while let len @ 1.. = reader.read(&mut piece).await.unwrap() {
-                received.extend_from_slice(&piece[..len]);
+            let (mut received, mut chunk) = (Vec::new(), vec![0; read_bytes]);
+            while let len @ 1.. = reader.read(&mut chunk).await.unwrap() {
+                received.extend_from_slice(&chunk[..len]);
             }
             received
         };

@@ -93,7 +93,7 @@ pub struct MetadataLog {
 ///
 /// A broker asks before its first backup. The number of backup folders differs for each start from the same copy.
 ///
-/// A new tier id gives the backups their own folder. New leader epochs tell new records from the lost ones in the pieces, and new
+/// A new tier id gives the metadata backups their own folder. New leader epochs tell new records from the lost ones in the tail backups, and new
 /// producer ids keep them from passing for duplicates.
 pub(crate) fn leave_lost_changes(
     context: &mut Context<'_>,

@@ -9,12 +9,12 @@ const READ_CPU: f64 = 0.26;
 const TLS_WRITE_AND_READ_CPU: (f64, f64) = (0.8, 0.5);
 /// From `bench/tiering.py`, for S3 without TLS.
 const UPLOAD_CPU: f64 = 1.5;
-/// A leader uploads each record in a piece for the restore, and again in its segment.
+/// A leader uploads each record in a tail backup for the restore, and again in its segment.
 const UPLOADS_PER_BYTE: f64 = 2.0;
-/// The size of a piece, and of a part of a segment's upload.
+/// The size of a tail backup, and of a part of a segment's upload.
 const PUT_MIB: f64 = 8.0;
 /// The default of `yeoul.tier.backup.interval.ms`.
-const PIECE_SECONDS: f64 = 50.0;
+const TAIL_BACKUP_SECONDS: f64 = 50.0;
 /// From `docs/large-clusters.md`.
 const REPLICA_BYTES: f64 = 4000.0;
 /// Consumers that are at most this far behind read from the page cache, so the plan needs no disk reads for them.
@@ -151,8 +151,8 @@ impl Workload {
 
     /// Returns the write requests to the tier in a second, if each partition gets records in each minute.
     pub(crate) fn tier_puts(&self) -> f64 {
-        let pieces = self.local_retention_hours.map_or(0.0, |_| f64::from(self.partitions) / PIECE_SECONDS);
-        pieces + self.uploads() / PUT_MIB
+        let tail_backups = self.local_retention_hours.map_or(0.0, |_| f64::from(self.partitions) / TAIL_BACKUP_SECONDS);
+        tail_backups + self.uploads() / PUT_MIB
     }
 
     /// Returns the resources that Yeoul needs.

@@ -1,4 +1,4 @@
-//! Finds and removes erased records in objects and pieces.
+//! Finds and removes erased records in objects and tail backups.
 //!
 //! DeleteRecords can cut inside a batch. So a file without a predecessor can have records below its base offset.
 
@@ -9,7 +9,7 @@ use protocol::messages::{TierChunk, TierIndex, TierManifest, TierObject};
 use protocol::records::{Batches, ErasedRecords};
 
 use crate::FormatError;
-use crate::pieces::PieceName;
+use crate::tail_backups::TailBackupName;
 
 /// Returns the objects that can have erased records, each after a lower bound of its offsets.
 pub fn affected_objects<'a>(manifest: &'a TierManifest, erased: &ErasedRecords) -> Vec<(i64, &'a TierObject)> {
@@ -23,12 +23,12 @@ pub fn affected_chunks<'a>(index: &'a TierIndex, from: i64, erased: &ErasedRecor
     starts.zip(&index.chunks).filter_map(|(start, it)| erased.overlaps(start..it.end_offset).then_some(it)).collect()
 }
 
-/// Returns the keys of the pieces that can have erased records, including unfinished pieces.
-pub fn affected_pieces(mut keys: Vec<String>, erased: &ErasedRecords) -> Vec<String> {
-    let name = |key: &String| PieceName::parse(key.split('#').next()?);
+/// Returns the keys of the tail backups that can have erased records, including unfinished ones.
+pub fn affected_tail_backups(mut keys: Vec<String>, erased: &ErasedRecords) -> Vec<String> {
+    let name = |key: &String| TailBackupName::parse(key.split('#').next()?);
     // The log of another leader can have other batches.
     let ends = BTreeSet::from_iter(keys.iter().filter_map(name).map(|it| (it.end_offset, it.leader_epoch)));
-    let start = |it: PieceName| if ends.contains(&(it.base_offset, it.leader_epoch)) { it.base_offset } else { 0 };
+    let start = |it: TailBackupName| if ends.contains(&(it.base_offset, it.leader_epoch)) { it.base_offset } else { 0 };
     keys.retain(|key| name(key).is_some_and(|it| erased.overlaps(start(it)..it.end_offset)));
     keys
 }

@@ -10,11 +10,11 @@ pub mod backup;
 pub mod erasure;
 pub mod manifests;
 pub mod owner;
-pub mod pieces;
 pub mod restore;
 pub mod retention;
 pub mod schedule;
 pub mod start;
+pub mod tail_backups;
 
 pub mod cache;
 mod names;

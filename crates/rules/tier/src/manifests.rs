@@ -110,10 +110,10 @@ impl<'a> Listing<'a> {
         let named =
             BTreeSet::from_iter(keys_of(self.folder, manifest).chain([self.folder.key(&self.pointer.manifest)]));
         let unnamed = self.numbered().filter(|(key, number)| *number <= self.number && !named.contains(*key));
-        // A former leader's piece can arrive after the usual deletion of pieces.
+        // A former leader's tail backup can arrive after the usual deletion.
         let end = manifest.objects.last().map_or(0, |last| last.end_offset);
-        let pieces = self.keys.iter().filter(|key| crate::pieces::is_garbage(key, end));
-        unnamed.map(|(key, _)| key).chain(pieces).cloned().partition(|key| key.ends_with(".manifest")).into()
+        let tail_backups = self.keys.iter().filter(|key| crate::tail_backups::is_garbage(key, end));
+        unnamed.map(|(key, _)| key).chain(tail_backups).cloned().partition(|key| key.ends_with(".manifest")).into()
     }
 }
 

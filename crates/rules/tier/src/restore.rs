@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use protocol::messages::{TierEpoch, TierManifest, TierObject, TierPiece, TierPointer};
+use protocol::messages::{TierEpoch, TierManifest, TierObject, TierPointer, TierTailBackup};
 
-use crate::pieces::{self, PieceName, epoch_before};
+use crate::tail_backups::{self, TailBackupName, epoch_before};
 use crate::{Folder, ManifestName, number_of};
 
 /// More elections than the store can have missed. Clients that outlive the cluster reject lower epochs than they know.
@@ -16,10 +16,10 @@ pub struct Plan {
     pub name: ManifestName,
     /// The chosen manifest, with the newest known log start offset, high watermark and time.
     pub manifest: TierManifest,
-    /// The pieces up to the newest intact one.
-    pub pieces: Vec<PieceName>,
-    /// The content of that piece, or an empty one.
-    pub newest_piece: TierPiece,
+    /// The tail backups up to the newest intact one.
+    pub tail_backups: Vec<TailBackupName>,
+    /// The content of that tail backup, or an empty one.
+    pub newest_tail_backup: TierTailBackup,
     /// The store must have the records up to this offset.
     pub stored_end: i64,
 }
@@ -30,21 +30,21 @@ impl Plan {
         name: ManifestName,
         known: &TierPointer,
         manifests: Vec<(ManifestName, TierManifest)>,
-        pieces: Vec<PieceName>,
-        newest_piece: TierPiece,
+        tail_backups: Vec<TailBackupName>,
+        newest_tail_backup: TierTailBackup,
         exists: impl Fn(&TierObject) -> bool,
     ) -> Plan {
-        let newest = pieces::newest(&pieces);
-        let last_leader = newest.map(|it| (it.leader_epoch, &newest_piece.epochs[..]));
+        let newest = tail_backups::newest(&tail_backups);
+        let last_leader = newest.map(|it| (it.leader_epoch, &newest_tail_backup.epochs[..]));
         let chosen = choose_manifest(manifests, last_leader, exists);
         let (writer_epoch, mut manifest) = chosen.map(|(name, it)| (name.leader_epoch, it)).unwrap_or_default();
-        manifest.log_start_offset = manifest.log_start_offset.max(known.start).max(newest_piece.log_start_offset);
-        manifest.high_watermark = manifest.high_watermark.max(newest_piece.high_watermark);
-        manifest.time_ms = manifest.time_ms.max(newest_piece.time_ms);
-        // An unclean election can have dropped the records in the pieces of a former leader.
-        let pieces_end = newest.filter(|it| it.leader_epoch >= writer_epoch).map_or(0, |it| it.end_offset);
-        let stored_end = end_of(&manifest).max(known.end).max(pieces_end);
-        Plan { name, manifest, pieces, newest_piece, stored_end }
+        manifest.log_start_offset = manifest.log_start_offset.max(known.start).max(newest_tail_backup.log_start_offset);
+        manifest.high_watermark = manifest.high_watermark.max(newest_tail_backup.high_watermark);
+        manifest.time_ms = manifest.time_ms.max(newest_tail_backup.time_ms);
+        // An unclean election can have dropped the records in the tail backups of a former leader.
+        let tail_backups_end = newest.filter(|it| it.leader_epoch >= writer_epoch).map_or(0, |it| it.end_offset);
+        let stored_end = end_of(&manifest).max(known.end).max(tail_backups_end);
+        Plan { name, manifest, tail_backups, newest_tail_backup, stored_end }
     }
 }
 
@@ -57,10 +57,10 @@ pub fn next_name<'a>(
 ) -> ManifestName {
     let files = keys.clone().filter_map(|key| folder.file(key));
     let of_manifests = files.clone().filter_map(ManifestName::parse).map(|it| it.leader_epoch);
-    let of_pieces = keys.filter_map(|key| PieceName::parse(key)).map(|it| it.leader_epoch);
+    let of_tail_backups = keys.filter_map(|key| TailBackupName::parse(key)).map(|it| it.leader_epoch);
     ManifestName {
         number: files.filter_map(number_of).fold(0, u64::max).saturating_add(1),
-        leader_epoch: of_pieces.chain(of_manifests).fold(known_epoch, i32::max).saturating_add(LEADER_EPOCH_STEP),
+        leader_epoch: of_tail_backups.chain(of_manifests).fold(known_epoch, i32::max).saturating_add(LEADER_EPOCH_STEP),
         random,
     }
 }
@@ -70,7 +70,7 @@ pub fn end_of(manifest: &TierManifest) -> i64 {
     manifest.objects.last().map_or(0, |object| object.end_offset)
 }
 
-/// Returns the manifest to restore. `last_leader` has the leader epoch and the log's epochs from the newest piece.
+/// Returns the manifest to restore. `last_leader` has the leader epoch and the log's epochs from the newest tail backup.
 ///
 /// An uncommitted manifest has committed records too, unless an unclean leader has reused their offsets. Of two manifests with the same
 /// number, the uncommitted one can have lost its objects as garbage. Any other missing object is damage, which no older manifest may hide.

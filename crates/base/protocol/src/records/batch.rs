@@ -38,7 +38,7 @@ pub(super) fn checksum(batch: &[u8]) -> u32 {
     crc32c::crc32c(&batch[ATTRIBUTES_AT..])
 }
 
-/// The checksum of a batch that arrives in pieces.
+/// The checksum of a batch that arrives in chunks.
 #[derive(Clone, Debug)]
 pub struct Checksum {
     stored: u32,
@@ -57,8 +57,8 @@ impl Checksum {
     }
 
     /// Adds the next bytes of the batch.
-    pub fn update(&mut self, piece: &[u8]) {
-        let (uncovered, covered) = piece.split_at(piece.len().min(self.uncovered_bytes));
+    pub fn update(&mut self, chunk: &[u8]) {
+        let (uncovered, covered) = chunk.split_at(chunk.len().min(self.uncovered_bytes));
         self.uncovered_bytes -= uncovered.len();
         let append = if self.is_legacy { legacy::append_checksum } else { crc32c::crc32c_append };
         self.computed = append(self.computed, covered);

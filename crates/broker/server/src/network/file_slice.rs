@@ -47,31 +47,31 @@ impl FileSlice {
     }
 
     /// Fills the buffer with the next bytes, if they are in the page cache.
-    pub(super) fn try_read(&self, piece: &mut [u8]) -> bool {
-        self.pages.try_read(piece, self.next)
+    pub(super) fn try_read(&self, chunk: &mut [u8]) -> bool {
+        self.pages.try_read(chunk, self.next)
     }
 
     /// Reads the next bytes on a blocking thread. Returns them with the time that it took.
     pub(super) async fn read(self, len: usize) -> io::Result<(Vec<u8>, Duration)> {
         let (pages, positions, begun) = (self.pages.clone(), self.next..self.next + len as u64, Instant::now());
         let read = quorum::spawn_blocking(move || pages.read(positions)).await.map_err(io::Error::other)?;
-        let piece = read.inspect_err(|error| {
+        let chunk = read.inspect_err(|error| {
             self.pages.doubt(self.positions.clone());
             self.observer.iter().for_each(|observer| observer.was_unreadable(error));
         })?;
-        Ok((piece, begun.elapsed()))
+        Ok((chunk, begun.elapsed()))
     }
 
     /// Verifies the next bytes, and then calls `take`, which returns how many of them it has taken. The others must be read again.
     pub(super) fn pass_on(
         &mut self,
-        piece: &[u8],
+        chunk: &[u8],
         waited: Duration,
         take: impl FnOnce() -> io::Result<usize>,
     ) -> io::Result<()> {
-        let after_piece = self.check_after(piece)?;
+        let after_chunk = self.check_after(chunk)?;
         let taken = take()?;
-        *self.check = if taken == piece.len() { after_piece } else { self.check_after(&piece[..taken])? };
+        *self.check = if taken == chunk.len() { after_chunk } else { self.check_after(&chunk[..taken])? };
         let positions = self.next..self.next + taken as u64;
         if let Some(work) = self.pages.read_ahead(&positions, !waited.is_zero()) {
             drop(quorum::spawn_blocking(work));
@@ -87,9 +87,9 @@ impl FileSlice {
         Ok(())
     }
 
-    fn check_after(&self, piece: &[u8]) -> io::Result<ReadCheck> {
+    fn check_after(&self, chunk: &[u8]) -> io::Result<ReadCheck> {
         let mut check = ReadCheck::clone(&self.check);
-        check.feed(piece).inspect_err(|_| self.pages.doubt(self.positions.clone())).map_err(io::Error::other)?;
+        check.feed(chunk).inspect_err(|_| self.pages.doubt(self.positions.clone())).map_err(io::Error::other)?;
         Ok(check)
     }
 

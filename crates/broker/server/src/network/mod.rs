@@ -29,7 +29,7 @@ pub use gate::Gate;
 pub use handshake::ListenerTls;
 pub use limits::Limits;
 pub use listener::{Bounds, Network};
-pub use response::{Notes, Piece, Response};
+pub use response::{Notes, Response, ResponsePart};
 pub use service::{
     CloseReason, Done, Identity, Peer, Pending, Refusal, Replicating, Service, Shortage, Software, Started,
 };

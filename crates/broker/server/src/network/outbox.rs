@@ -13,9 +13,9 @@ use futures::future::BoxFuture;
 use net::Stream;
 use tokio::io::AsyncWrite;
 
-use super::response::{Piece, Response};
+use super::response::{Response, ResponsePart};
 
-/// The most pieces that one system call sends: `IOV_MAX` of Linux. A fetch of small batches has thousands of pieces.
+/// The most parts that one system call sends: `IOV_MAX` of Linux. A fetch of small batches has thousands of parts.
 const SLICES_MAX: usize = 1024;
 /// The size of a read from a file. The bytes stay in the CPU cache for their check and for the socket.
 const READ_BYTES: usize = 128 * 1024;
@@ -34,7 +34,7 @@ type BlockingRead = BoxFuture<'static, io::Result<(Vec<u8>, Duration)>>;
 /// The responses to send, in order. Uses no memory while empty.
 #[derive(Default)]
 pub struct Outbox {
-    items: VecDeque<Piece>,
+    items: VecDeque<ResponsePart>,
     bytes: usize,
     /// The total number of bytes ever added.
     added: u64,
@@ -76,7 +76,7 @@ impl Outbox {
         self.needs_flush = true;
         self.bytes += len;
         self.added += len as u64;
-        self.items.extend(response.pieces.into_iter().filter(|piece| !piece.is_empty()));
+        self.items.extend(response.parts.into_iter().filter(|part| !part.is_empty()));
     }
 
     /// Sends as much as the stream accepts. Ready when everything is sent.
@@ -87,13 +87,13 @@ impl Outbox {
         loop {
             match self.items.front() {
                 None => return Pin::new(stream).poll_flush(cx).map_ok(|()| self.rest()),
-                Some(Piece::Bytes(_)) => {
+                Some(ResponsePart::Bytes(_)) => {
                     let sent = ready!(self.poll_send_bytes(stream, cx))?;
                     self.advance(sent);
                 }
                 // Unlike a plain wake, this also lets the worker poll its sockets.
-                Some(Piece::File(_)) if reads == READS_MAX => ready!(pin!(tokio::task::yield_now()).poll(cx)),
-                Some(Piece::File(_)) => {
+                Some(ResponsePart::File(_)) if reads == READS_MAX => ready!(pin!(tokio::task::yield_now()).poll(cx)),
+                Some(ResponsePart::File(_)) => {
                     let mut buffer = BUFFER.take();
                     let sent = self.poll_send_file(&mut buffer, stream, cx);
                     BUFFER.set(buffer);
@@ -114,8 +114,8 @@ impl Outbox {
 
     fn poll_send_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let in_memory = self.items.iter().map_while(|item| match item {
-            Piece::Bytes(bytes) => Some(IoSlice::new(bytes)),
-            Piece::File(_) => None,
+            ResponsePart::Bytes(bytes) => Some(IoSlice::new(bytes)),
+            ResponsePart::File(_) => None,
         });
         let slices: Vec<_> = in_memory.take(SLICES_MAX).collect();
         let sent = ready!(Pin::new(stream).poll_write_vectored(cx, &slices))?;
@@ -129,7 +129,9 @@ impl Outbox {
         stream: &mut Stream,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        let Some(Piece::File(slice)) = self.items.front_mut() else { unreachable!("the caller has seen a file slice") };
+        let Some(ResponsePart::File(slice)) = self.items.front_mut() else {
+            unreachable!("the caller has seen a file slice")
+        };
         let len = slice.len().min(READ_BYTES);
         buffer.resize(buffer.len().max(len), 0);
         let mut waited = Duration::ZERO;
@@ -138,16 +140,16 @@ impl Outbox {
             self.read = None;
             (*buffer, waited) = read?;
         }
-        let (piece, mut kept) = (&buffer[..len], Bytes::new());
-        slice.pass_on(piece, waited, || {
-            let sent = if let Poll::Ready(sent) = Pin::new(stream).poll_write(cx, piece) { sent? } else { 0 };
+        let (chunk, mut kept) = (&buffer[..len], Bytes::new());
+        slice.pass_on(chunk, waited, || {
+            let sent = if let Poll::Ready(sent) = Pin::new(stream).poll_write(cx, chunk) { sent? } else { 0 };
             self.bytes -= sent;
-            kept = Bytes::copy_from_slice(&piece[sent..len.min(sent + KEPT_BYTES)]);
+            kept = Bytes::copy_from_slice(&chunk[sent..len.min(sent + KEPT_BYTES)]);
             Ok(sent + kept.len())
         })?;
         self.items.pop_front_if(|first| first.is_empty());
         if !kept.is_empty() {
-            self.items.push_front(Piece::Bytes(kept));
+            self.items.push_front(ResponsePart::Bytes(kept));
         }
         Poll::Ready(Ok(()))
     }
@@ -155,7 +157,7 @@ impl Outbox {
     fn advance(&mut self, mut sent: usize) {
         self.bytes -= sent;
         while sent > 0 {
-            let Some(Piece::Bytes(bytes)) = self.items.front_mut() else { return };
+            let Some(ResponsePart::Bytes(bytes)) = self.items.front_mut() else { return };
             let taken = sent.min(bytes.len());
             bytes.advance(taken);
             self.items.pop_front_if(|first| first.is_empty());

@@ -9,25 +9,25 @@ use protocol::Part;
 
 use super::FileSlice;
 
-/// A piece of a response.
+/// A part of a response.
 #[derive(Clone, Debug)]
-pub enum Piece {
+pub enum ResponsePart {
     /// Bytes in memory.
     Bytes(Bytes),
     /// Bytes in a file.
     File(FileSlice),
 }
 
-impl Piece {
+impl ResponsePart {
     /// Returns the size in bytes.
     pub fn len(&self) -> usize {
         match self {
-            Piece::Bytes(bytes) => bytes.len(),
-            Piece::File(slice) => slice.len(),
+            ResponsePart::Bytes(bytes) => bytes.len(),
+            ResponsePart::File(slice) => slice.len(),
         }
     }
 
-    /// Whether the piece is empty.
+    /// Whether the part is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -36,9 +36,9 @@ impl Piece {
 /// A complete frame including its length, ready to be sent.
 #[derive(Clone, Debug, Default)]
 pub struct Response {
-    /// The pieces in order.
-    pub pieces: Vec<Piece>,
-    /// The bytes of the pieces that are in memory only for this response. Large batches are shared with their log.
+    /// The parts in order.
+    pub parts: Vec<ResponsePart>,
+    /// The bytes of the parts that are in memory only for this response. Large batches are shared with their log.
     pub own_bytes: usize,
     /// Details for metrics and logs.
     pub notes: Notes,
@@ -70,26 +70,26 @@ pub struct Notes {
 impl Response {
     /// Creates a response. Each external part refers to a file slice by its index.
     pub fn new(parts: Vec<Part>, files: &[FileSlice]) -> Response {
-        let piece = |part| match part {
-            Part::Bytes(bytes) => Some(Piece::Bytes(bytes)),
-            Part::External { id, .. } => files.get(id as usize).cloned().map(Piece::File),
+        let resolve = |part| match part {
+            Part::Bytes(bytes) => Some(ResponsePart::Bytes(bytes)),
+            Part::External { id, .. } => files.get(id as usize).cloned().map(ResponsePart::File),
         };
-        Response { pieces: parts.into_iter().filter_map(piece).collect(), ..Response::default() }
+        Response { parts: parts.into_iter().filter_map(resolve).collect(), ..Response::default() }
     }
 
     /// Returns the size in bytes.
     pub fn len(&self) -> usize {
-        self.pieces.iter().map(Piece::len).sum()
+        self.parts.iter().map(ResponsePart::len).sum()
     }
 
-    /// Returns the frame in one piece, including its length. Omits slices of files, which only responses to Fetch contain.
+    /// Returns the frame in one buffer, including its length. Omits slices of files, which only responses to Fetch contain.
     pub(crate) fn joined(&self) -> Bytes {
-        if let [Piece::Bytes(bytes)] = &self.pieces[..] {
+        if let [ResponsePart::Bytes(bytes)] = &self.parts[..] {
             return bytes.clone();
         }
-        let in_memory = self.pieces.iter().filter_map(|piece| match piece {
-            Piece::Bytes(bytes) => Some(&bytes[..]),
-            Piece::File(_) => None,
+        let in_memory = self.parts.iter().filter_map(|part| match part {
+            ResponsePart::Bytes(bytes) => Some(&bytes[..]),
+            ResponsePart::File(_) => None,
         });
         in_memory.collect::<Vec<_>>().concat().into()
     }
@@ -102,18 +102,18 @@ impl Response {
 
     /// Returns the header and the body, with the slices of files.
     pub(crate) async fn load(mut self) -> io::Result<Bytes> {
-        for piece in &mut self.pieces {
-            if let Piece::File(slice) = piece {
-                *piece = Piece::Bytes(slice.load().await?);
+        for part in &mut self.parts {
+            if let ResponsePart::File(slice) = part {
+                *part = ResponsePart::Bytes(slice.load().await?);
             }
         }
         Ok(self.without_length())
     }
 
-    /// Returns the size of the pieces that are in memory, in bytes.
+    /// Returns the size of the parts that are in memory, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
-        let in_memory = self.pieces.iter().filter(|piece| matches!(piece, Piece::Bytes(_)));
-        in_memory.map(Piece::len).sum()
+        let in_memory = self.parts.iter().filter(|part| matches!(part, ResponsePart::Bytes(_)));
+        in_memory.map(ResponsePart::len).sum()
     }
 
     /// Whether the response is empty.

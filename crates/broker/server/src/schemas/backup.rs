@@ -71,7 +71,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 async fn release_records(broker: Arc<Broker>) {
     let mut confirmed = None;
     loop {
-        broker.partitions.tier.held.release_after(await_backup(&broker, &mut confirmed)).await;
+        broker.partitions.tier.schema_barrier.release_after(await_backup(&broker, &mut confirmed)).await;
     }
 }
 

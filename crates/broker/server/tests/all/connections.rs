@@ -9,8 +9,8 @@ use bytes::Bytes;
 use host::threads::Mutex;
 use net::{Acceptor, Budget, Stream};
 use server::network::{
-    Bounds, CloseReason, ConnectionLimits, Done, Limits, ListenerLimits, Network, Peer, Piece, Replicating, Response,
-    Role, Service, Shortage, Started,
+    Bounds, CloseReason, ConnectionLimits, Done, Limits, ListenerLimits, Network, Peer, Replicating, Response,
+    ResponsePart, Role, Service, Shortage, Started,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, oneshot};
@@ -39,8 +39,8 @@ impl Echo {
 
 fn echoed(frame: &Bytes) -> Done {
     let length = Bytes::copy_from_slice(&(frame.len() as i32).to_be_bytes());
-    let pieces = vec![Piece::Bytes(length), Piece::Bytes(frame.clone())];
-    Done::Response(Response { pieces, ..Response::default() })
+    let parts = vec![ResponsePart::Bytes(length), ResponsePart::Bytes(frame.clone())];
+    Done::Response(Response { parts, ..Response::default() })
 }
 
 impl Service for Echo {

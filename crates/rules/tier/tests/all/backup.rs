@@ -1,15 +1,15 @@
-//! Pieces, backups, and the search for erased records.
+//! Tail backups, metadata backups, and the search for erased records.
 
 use config::BrokerConfig;
 use metadata::{Delta, Image, MetadataVersion, ResourceType};
 use protocol::Uuid;
 use protocol::messages::*;
 use protocol::records::ErasedRecords;
-use tier::pieces::{self, PieceName};
+use tier::tail_backups::{self, TailBackupName};
 use tier::{Folder, backup, erasure};
 
-fn piece(base_offset: i64, end_offset: i64, last_epoch: i32, leader_epoch: i32) -> PieceName {
-    PieceName { base_offset, end_offset, last_epoch, leader_epoch }
+fn tail_backup(base_offset: i64, end_offset: i64, last_epoch: i32, leader_epoch: i32) -> TailBackupName {
+    TailBackupName { base_offset, end_offset, last_epoch, leader_epoch }
 }
 
 /// An unclean leader has started epoch 2 at offset 15.
@@ -19,20 +19,25 @@ fn epochs() -> [TierEpoch; 2] {
 
 #[test]
 fn the_chain_follows_the_last_leader_and_ends_at_a_hole() {
-    let names =
-        [piece(0, 10, 1, 1), piece(10, 20, 1, 1), piece(20, 90, 1, 1), piece(10, 20, 2, 2), piece(21, 30, 2, 2)];
-    assert_eq!(pieces::newest(&names), Some(names[4]));
-    assert_eq!(pieces::chain(&names, 5, 1, &epochs()), [names[0], names[3]]);
-    assert_eq!(pieces::chain(&names, 17, 3, &epochs()), [], "the tier has the records of a later leader");
+    let names = [
+        tail_backup(0, 10, 1, 1),
+        tail_backup(10, 20, 1, 1),
+        tail_backup(20, 90, 1, 1),
+        tail_backup(10, 20, 2, 2),
+        tail_backup(21, 30, 2, 2),
+    ];
+    assert_eq!(tail_backups::newest(&names), Some(names[4]));
+    assert_eq!(tail_backups::chain(&names, 5, 1, &epochs()), [names[0], names[3]]);
+    assert_eq!(tail_backups::chain(&names, 17, 3, &epochs()), [], "the tier has the records of a later leader");
 }
 
 #[test]
-fn a_new_leader_continues_the_pieces_of_its_log_and_skips_only_a_large_history() {
-    let continuation = |names: &[PieceName], bytes| pieces::continuation(names, &epochs(), 7, 0..50, bytes);
-    assert_eq!(continuation(&[piece(0, 10, 1, 1), piece(10, 20, 1, 1)], 1 << 40), 10);
+fn a_new_leader_continues_the_tail_backups_of_its_log_and_skips_only_a_large_history() {
+    let continuation = |names: &[TailBackupName], bytes| tail_backups::continuation(names, &epochs(), 7, 0..50, bytes);
+    assert_eq!(continuation(&[tail_backup(0, 10, 1, 1), tail_backup(10, 20, 1, 1)], 1 << 40), 10);
     assert_eq!([continuation(&[], 1 << 20), continuation(&[], 1 << 40)], [0, 50]);
-    assert_eq!(continuation(&[piece(50, 60, 2, 2)], 1 << 40), 60);
-    assert_eq!(pieces::continuation(&[], &epochs(), 0, 0..50, 1 << 40), 0, "this topic was always tiered");
+    assert_eq!(continuation(&[tail_backup(50, 60, 2, 2)], 1 << 40), 60);
+    assert_eq!(tail_backups::continuation(&[], &epochs(), 0, 0..50, 1 << 40), 0, "this topic was always tiered");
 }
 
 fn defaults() -> BrokerConfig {
@@ -57,10 +62,17 @@ fn the_longest_names_of_a_user_and_of_a_setting_fit_into_a_backup() {
 }
 
 #[test]
-fn a_piece_is_garbage_only_if_the_tier_has_all_its_records() {
-    let key = piece(3, 10, -1, 1).key(&Folder::new("c", Uuid::ZERO, 0, 0));
-    assert_eq!([&key, &format!("{key}#1")].map(|it| PieceName::parse(it)), [Some(piece(3, 10, -1, 1)), None]);
-    assert!(!pieces::is_garbage(&key, 9) && pieces::is_garbage(&key, 10) && pieces::is_garbage(&(key + "#1"), 10));
+fn a_tail_backup_is_garbage_only_if_the_tier_has_all_its_records() {
+    let key = tail_backup(3, 10, -1, 1).key(&Folder::new("c", Uuid::ZERO, 0, 0));
+    assert_eq!(
+        [&key, &format!("{key}#1")].map(|it| TailBackupName::parse(it)),
+        [Some(tail_backup(3, 10, -1, 1)), None]
+    );
+    assert!(
+        !tail_backups::is_garbage(&key, 9)
+            && tail_backups::is_garbage(&key, 10)
+            && tail_backups::is_garbage(&(key + "#1"), 10)
+    );
 }
 
 #[test]
@@ -125,5 +137,5 @@ fn an_erasure_searches_only_its_files_and_those_that_can_begin_inside_a_batch() 
     let manifest = TierManifest { objects: objects.to_vec(), ..Default::default() };
     assert_eq!(erasure::affected_objects(&manifest, &erased), [(0, &objects[0]), (20, &objects[2])]);
     let keys = ranges.map(|(base, end)| format!("{base}.{end}.0.0.piece#1"));
-    assert_eq!(erasure::affected_pieces(keys.to_vec(), &erased), [&*keys[0], &keys[2]]);
+    assert_eq!(erasure::affected_tail_backups(keys.to_vec(), &erased), [&*keys[0], &keys[2]]);
 }

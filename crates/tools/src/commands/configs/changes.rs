@@ -16,11 +16,11 @@ pub fn parse_additions(text: &str) -> Result<Changes, Failure> {
     if text.is_empty() {
         return Err(Failure::Usage(NOT_A_PAIR.to_owned()));
     }
-    for piece in split_outside_brackets(text, ',') {
-        if piece.is_empty() {
+    for entry in split_outside_brackets(text, ',') {
+        if entry.is_empty() {
             continue;
         }
-        let [key, value] = split_outside_brackets(piece, '=')[..] else {
+        let [key, value] = split_outside_brackets(entry, '=')[..] else {
             return Err(Failure::Usage(NOT_A_PAIR.to_owned()));
         };
         let key = key.trim().to_owned();

@@ -215,9 +215,9 @@ fn split(text: &Bytes, separator: &[u8]) -> Vec<Bytes> {
 mod tests {
     use super::*;
 
-    fn lines(pieces: &[&str]) -> Vec<String> {
+    fn lines(chunks: &[&str]) -> Vec<String> {
         let mut splitter = LineSplitter::default();
-        let mut lines: Vec<Bytes> = pieces.iter().flat_map(|piece| splitter.push(piece.as_bytes())).collect();
+        let mut lines: Vec<Bytes> = chunks.iter().flat_map(|chunk| splitter.push(chunk.as_bytes())).collect();
         lines.extend(splitter.finish());
         lines.iter().map(|line| String::from_utf8(line.to_vec()).unwrap()).collect()
     }

@@ -31,19 +31,19 @@ impl Payload {
     }
 
     /// Splits a text at the delimiter. Empty parts at the end are removed.
-    pub fn pieces(text: &str, delimiter: &str) -> Payload {
-        let mut pieces: Vec<Bytes> =
-            text.split(delimiter).map(|piece| Bytes::copy_from_slice(piece.as_bytes())).collect();
-        while pieces.last().is_some_and(Bytes::is_empty) {
-            pieces.pop();
+    pub fn split(text: &str, delimiter: &str) -> Payload {
+        let mut values: Vec<Bytes> =
+            text.split(delimiter).map(|value| Bytes::copy_from_slice(value.as_bytes())).collect();
+        while values.last().is_some_and(Bytes::is_empty) {
+            values.pop();
         }
-        Payload::OneOf(pieces)
+        Payload::OneOf(values)
     }
 
     /// Returns the number of values to choose from.
     pub fn choices(&self) -> usize {
         match self {
-            Payload::OneOf(pieces) => pieces.len(),
+            Payload::OneOf(values) => values.len(),
             Payload::Letters(..) | Payload::Number => 1,
         }
     }
@@ -56,8 +56,8 @@ impl Payload {
                 let begin = remainder(number, parts) * size;
                 letters.slice(begin..begin + size)
             }
-            Payload::OneOf(pieces) => {
-                pieces.get(remainder(random.next_u64(), pieces.len())).cloned().unwrap_or_default()
+            Payload::OneOf(values) => {
+                values.get(remainder(random.next_u64(), values.len())).cloned().unwrap_or_default()
             }
             Payload::Number => number.to_string().into(),
         }
@@ -77,8 +77,8 @@ impl FastRandom {
 
 impl Random for FastRandom {
     fn fill(&self, buf: &mut [u8]) {
-        for piece in buf.chunks_mut(8) {
-            piece.copy_from_slice(&self.next_u64().to_ne_bytes()[..piece.len()]);
+        for chunk in buf.chunks_mut(8) {
+            chunk.copy_from_slice(&self.next_u64().to_ne_bytes()[..chunk.len()]);
         }
     }
 
@@ -115,14 +115,14 @@ mod tests {
 
     #[test]
     fn a_text_is_split_at_the_delimiter() {
-        let Payload::OneOf(pieces) = Payload::pieces("a;b;;c;", ";") else { panic!("no pieces") };
-        assert_eq!(pieces, ["a", "b", "", "c"]);
-        assert_eq!(Payload::pieces("x", ";").value(9, &OsRandom), "x");
+        let Payload::OneOf(values) = Payload::split("a;b;;c;", ";") else { panic!("no values") };
+        assert_eq!(values, ["a", "b", "", "c"]);
+        assert_eq!(Payload::split("x", ";").value(9, &OsRandom), "x");
     }
 
     #[test]
     fn every_value_is_chosen_sometimes() {
-        let payload = Payload::pieces("a\nb\nc\nd", "\n");
+        let payload = Payload::split("a\nb\nc\nd", "\n");
         let random = FastRandom::new(&OsRandom);
         let drawn: HashSet<Bytes> = (0..1_000).map(|number| payload.value(number, &random)).collect();
         assert_eq!(drawn.len(), 4);

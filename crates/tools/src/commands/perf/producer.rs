@@ -214,7 +214,7 @@ impl ProducerPerfArgs {
             if text.is_empty() {
                 return Err(Failure::failed("File does not exist or empty file provided."));
             }
-            let payload = Payload::pieces(&text, &self.payload_delimiter.replace("\\n", "\n"));
+            let payload = Payload::split(&text, &self.payload_delimiter.replace("\\n", "\n"));
             self.form.remark(format_args!("Number of records read: {}", payload.choices()))?;
             return Ok(payload);
         }

@@ -2,16 +2,16 @@
 //!
 //! 1. `source` finds the backup of the metadata. The new cluster names its store (`target`), and gets the cluster-wide settings.
 //! 2. `schemas` restores the registry, before any record that needs it.
-//! 3. `partition` copies the objects of each partition, and `pieces` joins its newest records. Then one request creates the topic.
+//! 3. `partition` copies the objects of each partition, and `tail_backups` joins its newest records. Then one request creates the topic.
 //! 4. When the leaders answer, the groups get their offsets. The ACLs come last, because they can lock this command out.
 //!
 //! Each step leaves a receipt in the new store, so that a repetition keeps all later changes.
 
 mod partition;
-mod pieces;
 mod report;
 mod schemas;
 mod source;
+mod tail_backups;
 pub(super) mod target;
 
 use std::cell::{Cell, RefCell};
@@ -237,7 +237,7 @@ impl Restore<'_> {
         let copies =
             try_join_all(topic.partitions().map(|(number, _)| partition::copy(self, topic, generation, number)))
                 .await?;
-        // Missing objects and pieces count only if the store is still there.
+        // Missing objects and tail backups count only if the store is still there.
         self.source.backups().await?;
         for partition::Copied { end, damage, .. } in &copies {
             self.note_damage(

@@ -112,9 +112,9 @@ impl Parts {
             return failed("Expected configuration string to end with ]");
         };
         let mut parts = Parts(Vec::new());
-        for piece in inner.split(',') {
-            let Some((key, value)) = piece.split_once('=') else {
-                return failed(format!("No equals sign found in SCRAM component: {}", piece.trim()));
+        for entry in inner.split(',') {
+            let Some((key, value)) = entry.split_once('=') else {
+                return failed(format!("No equals sign found in SCRAM component: {}", entry.trim()));
             };
             parts.take(key.trim());
             parts.0.push((key.trim().to_owned(), without_quotes(value.trim()).to_owned()));

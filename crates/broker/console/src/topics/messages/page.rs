@@ -203,7 +203,7 @@ async fn search(cx: &Context, header: &Header, query: &Query, selection: Selecti
     Ok(still_page(cx, header, TopicTab::Messages, body).stream(cx, parts))
 }
 
-/// The part of a search page that follows the form. Its pieces open and close the table.
+/// The part of a search page that follows the form. Its fragments open and close the table.
 struct Results {
     cx: Context,
     query: Query,

@@ -13,7 +13,7 @@ use sasl::server::{Failure, Mechanism, Now, Session, Step};
 use crate::Broker;
 use crate::api::cluster::api_versions;
 use crate::api::{Call, Handle};
-use crate::network::{CloseReason, Done, Peer, Piece, Response, Started};
+use crate::network::{CloseReason, Done, Peer, Response, ResponsePart, Started};
 use crate::security::logins::{Accounts, Outcome, SaslListener};
 
 /// Reached only outside a login, also on listeners without SASL.
@@ -150,7 +150,7 @@ impl Exchange<'_> {
 }
 
 fn send(reply: Option<Bytes>) -> Done {
-    Done::Response(Response { pieces: reply.into_iter().map(Piece::Bytes).collect(), ..Response::default() })
+    Done::Response(Response { parts: reply.into_iter().map(ResponsePart::Bytes).collect(), ..Response::default() })
 }
 
 fn last(done: Done) -> Done {

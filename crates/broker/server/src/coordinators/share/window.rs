@@ -64,7 +64,7 @@ impl Window {
         }
         let is_newest = matches!(slice.data, SliceData::Memory(_)) && slice.end_offset() >= Some(slice.readable_end);
         let is_from_file = tiered.is_some() || matches!(slice.data, SliceData::File { .. });
-        let pieces = load(&partition.log, slice.data).await;
+        let chunks = load(&partition.log, slice.data).await;
         if is_from_file {
             // A truncation by the next leader can also overtake the load of the bytes.
             partition.check_readable()?;
@@ -81,10 +81,10 @@ impl Window {
             is_from_file,
             erased,
         };
-        for piece in &pieces? {
-            for batch in Batches::new(piece) {
+        for chunk in &chunks? {
+            for batch in Batches::new(chunk) {
                 let (header, bytes) = batch.map_err(|_| ErrorCode::CorruptMessage)?;
-                window.push(header, piece.slice_ref(bytes), &aborted)?;
+                window.push(header, chunk.slice_ref(bytes), &aborted)?;
             }
         }
         Ok(window)

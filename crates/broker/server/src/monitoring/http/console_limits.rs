@@ -35,8 +35,8 @@ pub const BODY_BYTES_MAX: usize = 4 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The limit for the responses that clients have not received yet, in MiB. A response below 1 MiB does not count.
 const UNSENT_MIB_MAX: usize = 128;
-/// The connection takes a piece of a response only after it has sent the previous piece.
-const PIECE_BYTES: usize = 64 << 10;
+/// The connection takes a chunk of a response only after it has sent the previous chunk.
+const CHUNK_BYTES: usize = 64 << 10;
 
 struct Console {
     routes: TowerToHyperService<Router>,
@@ -105,17 +105,17 @@ fn counted(mut response: Response, unsent: &Arc<Semaphore>, is_read: bool) -> Re
         return busy();
     }
     response.headers_mut().insert(header::CONTENT_LENGTH, len.into());
-    holding(response.map(in_pieces), permits)
+    holding(response.map(in_chunks), permits)
 }
 
-/// Each piece is a copy, because a slice of the last one would keep the whole body in memory.
-pub(super) fn in_pieces(body: Body) -> Body {
-    let pieces = |mut rest: Bytes| {
+/// Each chunk is a copy, because a slice of the last one would keep the whole body in memory.
+pub(super) fn in_chunks(body: Body) -> Body {
+    let chunks = |mut rest: Bytes| {
         let next =
-            move || (!rest.is_empty()).then(|| Bytes::copy_from_slice(&rest.split_to(rest.len().min(PIECE_BYTES))));
+            move || (!rest.is_empty()).then(|| Bytes::copy_from_slice(&rest.split_to(rest.len().min(CHUNK_BYTES))));
         futures::stream::iter(std::iter::from_fn(next).map(Ok::<_, axum::Error>))
     };
-    Body::from_stream(body.into_data_stream().map_ok(pieces).try_flatten())
+    Body::from_stream(body.into_data_stream().map_ok(chunks).try_flatten())
 }
 
 fn busy() -> Response {

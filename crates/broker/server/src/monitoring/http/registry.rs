@@ -17,7 +17,7 @@ use futures::TryStreamExt;
 use host::Host;
 use protocol::messages::CallRegistryRequest;
 
-use super::console_limits::{in_pieces, limited};
+use super::console_limits::{in_chunks, limited};
 use super::exposure::{Guard, Refusal, with_host_check};
 use super::registry_limits::{CONNECTIONS_MAX, Lease, Shares};
 use super::serve::{HttpListener, holding};
@@ -105,7 +105,7 @@ async fn respond(State(site): State<Arc<RegistrySite>>, request: Request) -> axu
     if !lease.grow_to(response.body.len()) && head.method != Method::DELETE {
         return to_http(&head, share_is_full());
     }
-    holding(to_http(&head, response).map(in_pieces), lease)
+    holding(to_http(&head, response).map(in_chunks), lease)
 }
 
 fn to_http(head: &Parts, response: Response) -> axum::response::Response {

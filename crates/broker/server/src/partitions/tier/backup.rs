@@ -19,14 +19,14 @@ use crate::node::{Node, long_work};
 /// Many changes in a row share a backup.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The pieces and uploads that wait for the backup of the schemas. Without it, a restored cluster could not decode their records.
+/// Makes tail backups and uploads wait for the backup of the schemas. Otherwise, a restored cluster could not decode their records.
 #[derive(Default)]
-pub(crate) struct Held {
+pub(crate) struct SchemaBackupBarrier {
     waiting: Mutex<Vec<oneshot::Sender<Result<(), StoreError>>>>,
     added: Notify,
 }
 
-impl Held {
+impl SchemaBackupBarrier {
     /// Returns when the records that were committed before this call may enter the store.
     pub(super) async fn wait(&self, node: &Node) -> Result<(), TierError> {
         if node.quorum.image().image.topics.by_name(registry::TOPIC).is_none() {
@@ -57,7 +57,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
     let has_work = |image: &Image| folder(&node, image).is_some() && image.cluster.tier_caretaker() == Some(node.id);
     let (mut published, mut stored, mut compared_at) = (node.published.clone(), None::<Image>, Instant::now());
     while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
-        // The leaders delete pieces one interval after a new start, so that start must be in the store sooner.
+        // The leaders delete tail backups one interval after a new start, so that start must be in the store sooner.
         let interval = Duration::from_millis(node.config().tier.backup_interval_ms) / 2;
         let compares_all = compared_at.elapsed() >= interval;
         compared_at = if compares_all { Instant::now() } else { compared_at };

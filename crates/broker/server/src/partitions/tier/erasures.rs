@@ -3,7 +3,7 @@
 //! 1. A broker confirms its own place only after its [`Write`]s from before the erasure have ended.
 //! 2. When all brokers have confirmed, no new copy can arise. Each leader [rewrites](super::rewrite) its folder, and confirms the partition.
 //! 3. The caretaker deletes the topic's former folders, stores a backup that has the erasure, and confirms the tier.
-//! 4. The store can complete an abandoned write even later. So each sweep of a leader checks the new pieces.
+//! 4. The store can complete an abandoned write even later. So each sweep of a leader checks the new tail backups.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! One task for each tiered partition that this broker leads. It ends with the leadership, also in the middle of an upload.
 //!
 //! The task has two loops, so that a store that hangs cannot stop retention: [`retention`](super::retention) and [`upload`](super::upload).
-//! The [`pieces`](super::pieces) have a further loop, so that they never wait for an upload.
+//! The [`tail_backups`](super::tail_backups) have a further loop, so that they never wait for an upload.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -146,7 +146,7 @@ impl Leader {
                 _ = ended => {}
                 () = leader.apply_retention() => {}
                 () = Copier::new(&leader).run() => {}
-                () = super::pieces::run(&leader) => {}
+                () = super::tail_backups::run(&leader) => {}
             }
         });
         running

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `leader` | the task of each leader, and its commits |
 //! | `upload`, `retention` | its two loops: the first stores objects and deletes garbage, and the second raises the log start offset |
-//! | `pieces`, `backup` | what only a restore reads: the newest records, and the metadata |
+//! | `tail_backups`, `backup` | what only a restore reads: the newest records, and the metadata |
 //! | `erasures`, `rewrite` | remove erased records from the store |
 //! | `status` | waiting segments and errors |
 //! | `heartbeat` | the store's identity, and its owner |
@@ -20,13 +20,13 @@ pub(crate) mod erasures;
 mod heartbeat;
 pub(crate) mod leader;
 mod lookup;
-mod pieces;
 mod read;
 pub(crate) mod retention;
 mod rewrite;
 pub(crate) mod start;
 pub(crate) mod start_loads;
 pub(crate) mod status;
+mod tail_backups;
 mod upload;
 
 use std::time::Duration;
@@ -51,11 +51,11 @@ pub(crate) struct Tier {
     searches: read::Permits<8>,
     decompressions: read::Permits<1>,
     leaders: leader::Leaders,
-    pieces: pieces::Turns,
+    tail_backups: tail_backups::Turns,
     writes: erasures::Writes,
     /// Set before the first backup of the metadata.
     checked_backups: tokio::sync::OnceCell<()>,
-    pub(crate) held: backup::Held,
+    pub(crate) schema_barrier: backup::SchemaBackupBarrier,
     last_error: status::LastError,
 }
 

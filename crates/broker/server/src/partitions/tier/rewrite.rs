@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ::tier::erasure::{affected_chunks, affected_objects, without};
-use ::tier::pieces::{self, PieceName};
+use ::tier::tail_backups::{self, TailBackupName};
 use ::tier::{FormatError, ObjectBuilder, ObjectName, seal, seal_twice, unseal, verify_chunk};
 use bytes::Bytes;
 use futures::future::OptionFuture;
-use protocol::messages::{TierChunk, TierIndex, TierObject, TierPiece};
+use protocol::messages::{TierChunk, TierIndex, TierObject, TierTailBackup};
 use protocol::records::ErasedRecords;
 use storage::ExportError;
 use store::StoreError;
@@ -22,8 +22,8 @@ use super::upload::Copier;
 const SWEEPS_MAX: usize = 3;
 const RETRY_MS: i64 = 2_000;
 
-/// The sizes of the pieces that needed no change since the last erasure, by key. A late write can also replace a piece.
-pub(super) type CleanPieces = BTreeMap<String, u64>;
+/// The sizes of the tail backups that needed no change since the last erasure, by key. A late write can also replace one.
+pub(super) type CleanTailBackups = BTreeMap<String, u64>;
 
 impl Copier<'_> {
     pub(super) fn has_erasures(&self, now_ms: i64) -> bool {
@@ -55,12 +55,12 @@ impl Copier<'_> {
         work.obstacle = obstacle;
     }
 
-    /// A sweep deletes late objects, but no manifest names the pieces. An error must not stop the uploads: the next sweep tries again.
-    pub(super) async fn erase_in_late_pieces(&mut self) {
+    /// A sweep deletes late objects, but no manifest names the tail backups. An error must not stop the uploads: the next sweep tries again.
+    pub(super) async fn erase_in_late_tail_backups(&mut self) {
         let Leader { node, tier, folder, term, .. } = self.leader;
         let erased = removed_records(term.id, &node.published().image.erasures);
         if erased.next_from(0).is_some()
-            && let Err(error) = self.leader.rewrite_pieces(&erased, &mut self.clean_pieces).await
+            && let Err(error) = self.leader.rewrite_tail_backups(&erased, &mut self.clean_tail_backups).await
             && !error.is_brief()
         {
             tier.report(node, folder, &error);
@@ -70,8 +70,8 @@ impl Copier<'_> {
     async fn rewrite_folder(&mut self, erased: &Arc<ErasedRecords>) -> Result<(), TierError> {
         let (leader, mut checked) = (self.leader, BTreeSet::new());
         self.delete_all_garbage().await?;
-        self.clean_pieces.clear();
-        leader.rewrite_pieces(erased, &mut CleanPieces::new()).await?;
+        self.clean_tail_backups.clear();
+        leader.rewrite_tail_backups(erased, &mut CleanTailBackups::new()).await?;
         // A sweep can adopt a manifest with further objects.
         loop {
             let manifest = self.manifest(&leader.pointer().ok_or(ExportError::Changed)?).await?;
@@ -161,26 +161,30 @@ impl Leader {
         on_disk(move || Ok(without(&erased, &batches, *storage::DECOMPRESSED_BYTES_MAX))).await?.map_err(damage_in(key))
     }
 
-    /// A piece keeps its name, so a restore finds no hole at any time.
-    async fn rewrite_pieces(&self, erased: &ErasedRecords, clean: &mut CleanPieces) -> Result<(), TierError> {
+    /// A tail backup keeps its name, so a restore finds no hole at any time.
+    async fn rewrite_tail_backups(
+        &self,
+        erased: &ErasedRecords,
+        clean: &mut CleanTailBackups,
+    ) -> Result<(), TierError> {
         let store = self.node.tier_store()?;
-        let listed = store.list(&pieces::prefix(&self.folder)).await?;
+        let listed = store.list(&tail_backups::prefix(&self.folder)).await?;
         let sizes = BTreeMap::from_iter(listed.into_iter().map(|file| (file.key, file.bytes)));
         clean.retain(|key, bytes| sizes.get(key) == Some(&*bytes));
-        let mut keys = ::tier::erasure::affected_pieces(sizes.keys().cloned().collect(), erased);
+        let mut keys = ::tier::erasure::affected_tail_backups(sizes.keys().cloned().collect(), erased);
         keys.retain(|key| !clean.contains_key(key));
         for key in keys {
-            if PieceName::parse(&key).is_none() {
+            if TailBackupName::parse(&key).is_none() {
                 store.delete(&[key]).await?;
                 continue;
             }
             let write = self.begin_write();
-            let piece: TierPiece = match store.get(&key).await.map(unseal) {
+            let tail_backup: TierTailBackup = match store.get(&key).await.map(unseal) {
                 Err(StoreError::NotFound(_)) => continue,
                 loaded => loaded?.map_err(damage_in(&key))?,
             };
-            if let Some(batches) = self.filter(&key, piece.batches, &Arc::new(write.erased())).await? {
-                store.put(&key, seal(&TierPiece { batches, ..piece })).await?;
+            if let Some(batches) = self.filter(&key, tail_backup.batches, &Arc::new(write.erased())).await? {
+                store.put(&key, seal(&TierTailBackup { batches, ..tail_backup })).await?;
             } else {
                 clean.insert(key.clone(), sizes[&key]);
             }

@@ -14,7 +14,7 @@ use store::StoreError;
 use tokio::time::{sleep, timeout};
 
 use super::leader::{Leader, on_disk};
-use super::rewrite::CleanPieces;
+use super::rewrite::CleanTailBackups;
 use super::start::save_replaced;
 use super::{TierError, tier_epochs};
 use crate::partitions::Partition;
@@ -24,7 +24,7 @@ use crate::partitions::scrub::peer_reads::{self, Wanted};
 pub(super) struct Copier<'a> {
     pub(super) leader: &'a Leader,
     pub(super) schedule: Schedule,
-    pub(super) clean_pieces: CleanPieces,
+    pub(super) clean_tail_backups: CleanTailBackups,
     /// Why the last deletion has failed. Uploads continue, and a later sweep repeats it.
     pub(super) undeleted: Option<TierError>,
 }
@@ -44,7 +44,7 @@ enum Operation {
 
 impl Copier<'_> {
     pub(super) fn new(leader: &Leader) -> Copier<'_> {
-        Copier { leader, schedule: Schedule::default(), clean_pieces: CleanPieces::new(), undeleted: None }
+        Copier { leader, schedule: Schedule::default(), clean_tail_backups: CleanTailBackups::new(), undeleted: None }
     }
 
     /// Never returns.
@@ -75,8 +75,9 @@ impl Copier<'_> {
     async fn step(&mut self) -> Result<bool, TierError> {
         let leader = self.leader;
         let Some((pointer, _)) = self.next_operation() else { return Ok(false) };
-        // The pieces wait for the first manifest, so it must not wait for other uploads.
-        let turns = if pointer.manifest.is_empty() { &leader.tier.pieces.0 } else { &leader.tier.leaders.operations };
+        // The tail backups wait for the first manifest, so it must not wait for other uploads.
+        let turns =
+            if pointer.manifest.is_empty() { &leader.tier.tail_backups.0 } else { &leader.tier.leaders.operations };
         // The wait can outdate the choice.
         let _permit = turns.acquire().await;
         let Some((pointer, operation)) = self.next_operation() else { return Ok(false) };
@@ -84,7 +85,7 @@ impl Copier<'_> {
             Operation::Erase => self.erase().await,
             Operation::Sweep => {
                 self.sweep().await?;
-                self.erase_in_late_pieces().await;
+                self.erase_in_late_tail_backups().await;
             }
             Operation::Begin => self.commit(&pointer, self.next_name(&pointer), TierManifest::default()).await?,
             Operation::Trim(start) => self.trim(&pointer, start).await?,
@@ -264,7 +265,7 @@ impl Copier<'_> {
         segment: Extent,
         substitute: Option<Bytes>,
     ) -> Result<(), TierError> {
-        self.leader.tier.held.wait(&self.leader.node).await?;
+        self.leader.tier.schema_barrier.wait(&self.leader.node).await?;
         let name = self.next_name(pointer);
         let mut manifest = self.manifest(pointer).await?;
         let from = if substitute.is_some() { segment.end_offset } else { pointer.end };

@@ -146,11 +146,14 @@ impl Tiers {
             let kept = self.objects(it).into_iter().filter(|object| object.end_offset > it.pointer.start);
             named.extend(kept.flat_map(|object| [it.folder.log_key(&object), it.folder.index_key(&object)]));
         }
-        let is_piece_of = |key: &str, it: &Tiered| {
-            key.starts_with(&tier::pieces::prefix(&it.folder)) && !tier::pieces::is_garbage(key, it.pointer.end)
+        let is_tail_backup_of = |key: &str, it: &Tiered| {
+            key.starts_with(&tier::tail_backups::prefix(&it.folder))
+                && !tier::tail_backups::is_garbage(key, it.pointer.end)
         };
         let is_backup = |key: &str| {
-            key.contains("/backup/") || key.contains("/store/") || partitions.iter().any(|it| is_piece_of(key, it))
+            key.contains("/backup/")
+                || key.contains("/store/")
+                || partitions.iter().any(|it| is_tail_backup_of(key, it))
         };
         let state = self.bucket.state();
         let stored = state.objects.keys().filter(|key| !is_backup(key) && !self.awaits_second_sweep(key));

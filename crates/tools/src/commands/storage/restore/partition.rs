@@ -9,15 +9,15 @@ use protocol::messages::{RestoredPartition, TierIndex, TierManifest, TierObject,
 use protocol::records::ErasedRecords;
 use storage::files::producer_snapshot;
 use store::{Store, Upload};
-use tier::pieces::PieceName;
 use tier::restore::{Plan, longest_run, next_name};
+use tier::tail_backups::TailBackupName;
 use tier::{Folder, ManifestName, ObjectBuilder, seal_twice};
 
 use super::Restore;
 use super::report::PartitionEnd;
 use crate::commands::storage::objects::{Fault, erased_records, load, read_chunks, unless_damaged};
 
-/// A live source deletes pieces and objects during the copy. Each attempt continues with a new listing.
+/// A live source deletes tail backups and objects during the copy. Each attempt continues with a new listing.
 const ATTEMPTS_MAX: usize = 20;
 
 /// The sizes of the files by key.
@@ -79,7 +79,7 @@ impl Copier<'_> {
         let known = self.restore.source.image.tiers.pointer(topic.id, partition).cloned().unwrap_or_default();
         let mut plan = self.plan(listing, &known, topic.partition(partition).map_or(0, |it| it.leader_epoch)).await?;
         self.copy_objects(listing, &mut plan.manifest).await?;
-        let end_offset = self.join_pieces(&mut plan).await?;
+        let end_offset = self.join_tail_backups(&mut plan).await?;
         let Plan { name, manifest, stored_end, .. } = plan;
         if end_offset < stored_end {
             self.damage.push(format!("the records end at offset {end_offset}, but uploads had reached {stored_end}"));
@@ -104,7 +104,7 @@ impl Copier<'_> {
 
     async fn plan(&mut self, listing: &Listing, known: &TierPointer, known_epoch: i32) -> Result<Plan, Fault> {
         let store = &*self.restore.source.store;
-        let mut pieces: Vec<_> = listing.keys().filter_map(|key| PieceName::parse(key)).collect();
+        let mut tail_backups: Vec<_> = listing.keys().filter_map(|key| TailBackupName::parse(key)).collect();
         let name = next_name(&self.from, listing.keys(), known_epoch, self.restore.host.random.next_u64());
         let mut manifests = Vec::new();
         for name in listing.keys().filter_map(|key| ManifestName::parse(self.from.file(key)?)) {
@@ -112,8 +112,10 @@ impl Copier<'_> {
                 unless_damaged(load(store, &self.from.key(name)).await, &mut self.damage)?.map(|it| (name, it)),
             );
         }
-        let newest_piece = self.newest_piece(&mut pieces).await?;
-        Ok(Plan::new(name, known, manifests, pieces, newest_piece, |object| has_object(listing, &self.from, object)))
+        let newest_tail_backup = self.newest_tail_backup(&mut tail_backups).await?;
+        Ok(Plan::new(name, known, manifests, tail_backups, newest_tail_backup, |object| {
+            has_object(listing, &self.from, object)
+        }))
     }
 
     /// Leaves only the copied objects in the manifest.
@@ -147,7 +149,7 @@ impl Copier<'_> {
         while let Some(chunk) = chunks.try_next().await? {
             self.write(&mut new, chunk).await?;
         }
-        let open = super::pieces::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
+        let open = super::tail_backups::open_transactions(&index).map_err(|error| Fault::damage(&key, error))?;
         let producers = producer_snapshot::encode(open, None).into();
         self.finish(new, object.end_offset, TierIndex { producers, ..index.clone() }).await
     }

@@ -1,15 +1,15 @@
-//! Copies a leader's committed records above the tier's end into [pieces](::tier::pieces), for a restore.
+//! Copies a leader's committed records above the tier's end into [tail backups](::tier::tail_backups), for a restore.
 //!
-//! Unlike an upload, a piece waits neither for the quota, nor for another upload, nor for an open transaction.
+//! Unlike an upload, a tail backup waits neither for the quota, nor for another upload, nor for an open transaction.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::tier::pieces::{self, PIECE_BYTES, PieceName};
 use ::tier::seal;
+use ::tier::tail_backups::{self, TAIL_BACKUP_BYTES, TailBackupName};
 use bytes::Bytes;
-use protocol::messages::TierPiece;
+use protocol::messages::TierTailBackup;
 use storage::{ExportError, Log};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
@@ -17,23 +17,23 @@ use tokio::time::{Instant, sleep_until};
 use super::leader::{Leader, on_disk};
 use super::{TierError, tier_epochs};
 
-/// The pieces that a broker has in memory at once.
-const PIECES_MAX: usize = 8;
+/// The tail backups that a broker has in memory at once.
+const TAIL_BACKUPS_MAX: usize = 8;
 /// A new leader checks this often whether it knows the high watermark.
 const START_PAUSE: Duration = Duration::from_millis(500);
 
-/// The partitions take turns after each piece, so that the oldest records go first.
+/// The partitions take turns after each tail backup, so that the oldest records go first.
 pub(super) struct Turns(pub(super) Semaphore);
 
 impl Default for Turns {
     fn default() -> Turns {
-        Turns(Semaphore::new(PIECES_MAX))
+        Turns(Semaphore::new(TAIL_BACKUPS_MAX))
     }
 }
 
-struct PieceWriter<'a> {
+struct TailBackupWriter<'a> {
     leader: &'a Leader,
-    /// The offset after the last piece of this log. `None` until a listing has shown it.
+    /// The offset after the last tail backup of this log. `None` until a listing has shown it.
     end: Option<i64>,
     /// The log's end in the first round. Former leaders can have committed the records below it.
     inherited_end: Option<i64>,
@@ -44,7 +44,8 @@ struct PieceWriter<'a> {
 
 /// Never returns. An idle partition sends no requests.
 pub(super) async fn run(leader: &Leader) {
-    let mut writer = PieceWriter { leader, end: None, inherited_end: None, previous_tier_end: 0, deleted_below: 0 };
+    let mut writer =
+        TailBackupWriter { leader, end: None, inherited_end: None, previous_tier_end: 0, deleted_below: 0 };
     let mut failures = 0;
     loop {
         let (begin, interval) = (Instant::now(), Duration::from_millis(leader.node.config().tier.backup_interval_ms));
@@ -62,14 +63,14 @@ pub(super) async fn run(leader: &Leader) {
     }
 }
 
-impl PieceWriter<'_> {
+impl TailBackupWriter<'_> {
     /// Returns false if the leader does not know all committed records yet, or waits for its first manifest.
     async fn round(&mut self) -> Result<bool, TierError> {
         let Some(partition) = self.leader.partition() else { return Ok(false) };
         let (log, committed) = (&partition.log, partition.log.high_watermark());
         match self.leader.settings(&partition).tier.is_copy_disabled {
             true => self.end = None,
-            // Without a manifest, an erasure would accept any other store, which lacks these pieces.
+            // Without a manifest, an erasure would accept any other store, which lacks these tail backups.
             false
                 if self.next_offset(log) < committed
                     && self.leader.pointer().is_none_or(|it| it.manifest.is_empty()) =>
@@ -86,13 +87,13 @@ impl PieceWriter<'_> {
     }
 
     async fn store_below(&mut self, log: &Arc<Log>, committed: i64) -> Result<(), TierError> {
-        // A leader that has no records to copy inherits no pieces and no history.
+        // A leader that has no records to copy inherits no tail backups and no history.
         self.end = self.end.or(Some(self.next_offset(log)).filter(|next| *next >= log.log_end_offset()));
         if self.next_offset(log) < committed {
-            self.leader.tier.held.wait(&self.leader.node).await?;
+            self.leader.tier.schema_barrier.wait(&self.leader.node).await?;
         }
         while self.next_offset(log) < committed {
-            let _turn = self.leader.tier.pieces.0.acquire().await;
+            let _turn = self.leader.tier.tail_backups.0.acquire().await;
             let from = self.next_offset(log);
             self.end = Some(match self.end {
                 None => self.find_end(log, from).await?,
@@ -111,41 +112,41 @@ impl PieceWriter<'_> {
         self.end.unwrap_or(0).max(self.tier_end()).max(log.local_log_start_offset())
     }
 
-    /// Continues the pieces of former leaders.
+    /// Continues the tail backups of former leaders.
     async fn find_end(&self, log: &Arc<Log>, from: i64) -> Result<i64, TierError> {
         let (keys, log, generation) = (list(self.leader).await?, Arc::clone(log), self.leader.term.generation);
         on_disk(move || {
-            let names = keys.iter().filter_map(|key| PieceName::parse(key));
+            let names = keys.iter().filter_map(|key| TailBackupName::parse(key));
             let names = Vec::from_iter(names.filter(|name| name.end_offset <= log.log_end_offset()));
             let mut closed = log.parts_from(from)?;
             closed.pop();
             closed.retain(|part| part.end_offset <= log.last_stable_offset());
             let history = from..closed.last().map_or(from, |last| last.end_offset);
             let bytes = closed.iter().map(|part| part.bytes).sum();
-            Ok(pieces::continuation(&names, &tier_epochs(&log.epochs()), generation, history, bytes))
+            Ok(tail_backups::continuation(&names, &tier_epochs(&log.epochs()), generation, history, bytes))
         })
         .await
     }
 
-    /// Stores the first piece of these offsets, and returns its end.
+    /// Stores the first tail backup for these offsets, and returns its end.
     async fn store(&self, log: &Arc<Log>, offsets: Range<i64>) -> Result<i64, TierError> {
         let Leader { node, folder, term, .. } = self.leader;
         let (store, _write) = (node.tier_store()?, self.leader.begin_write());
         let log_start_offset = self.leader.pointer().map_or(log.local_log_start_offset(), |pointer| pointer.start);
-        let piece = TierPiece { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
+        let tail_backup = TierTailBackup { log_start_offset, time_ms: node.host.clock.now_ms(), ..Default::default() };
         let (log, leader_epoch) = (Arc::clone(log), term.leader_epoch);
-        let (name, sealed) = on_disk(move || fill(piece, &log, offsets, leader_epoch)).await?;
+        let (name, sealed) = on_disk(move || fill(tail_backup, &log, offsets, leader_epoch)).await?;
         store.put(&name.key(folder), sealed).await?;
         Ok(name.end_offset)
     }
 
-    /// Lags by one round. If a new start has moved the tier's end, a restore needs the pieces until the metadata backup has that start.
+    /// Lags by one round. If a new start has moved the tier's end, a restore needs the tail backups until the metadata backup has that start.
     async fn delete_garbage(&mut self) -> Result<(), TierError> {
         let tier_end = self.tier_end();
         if self.deleted_below < self.previous_tier_end {
-            let _turn = self.leader.tier.pieces.0.acquire().await;
+            let _turn = self.leader.tier.tail_backups.0.acquire().await;
             let mut keys = list(self.leader).await?;
-            keys.retain(|key| pieces::is_garbage(key, self.previous_tier_end));
+            keys.retain(|key| tail_backups::is_garbage(key, self.previous_tier_end));
             self.leader.node.tier_store()?.delete(&keys).await?;
         }
         (self.deleted_below, self.previous_tier_end) = (self.previous_tier_end, tier_end);
@@ -153,30 +154,31 @@ impl PieceWriter<'_> {
     }
 }
 
-/// Returns the keys of a partition's pieces, including unfinished ones.
+/// Returns the keys of a partition's tail backups, including unfinished ones.
 pub(super) async fn list(leader: &Leader) -> Result<Vec<String>, TierError> {
-    let listed = leader.node.tier_store()?.list(&pieces::prefix(&leader.folder)).await?;
+    let listed = leader.node.tier_store()?.list(&tail_backups::prefix(&leader.folder)).await?;
     Ok(listed.into_iter().map(|file| file.key).collect())
 }
 
-/// Adds batches to a piece, and seals it. Blocks on disk I/O.
+/// Adds batches to a tail backup, and seals it. Blocks on disk I/O.
 fn fill(
-    piece: TierPiece,
+    tail_backup: TierTailBackup,
     log: &Arc<Log>,
     offsets: Range<i64>,
     leader_epoch: i32,
-) -> Result<(PieceName, Bytes), ExportError> {
+) -> Result<(TailBackupName, Bytes), ExportError> {
     // Each read proves that the leadership still lasts, so the epochs come first.
     let (epochs, mut export) = (tier_epochs(&log.epochs()), log.export(offsets.clone(), leader_epoch));
     let mut batches = Vec::new();
-    while batches.len() < PIECE_BYTES
+    while batches.len() < TAIL_BACKUP_BYTES
         && let Some(run) = export.read()?
     {
         batches.extend_from_slice(&run);
     }
     let last = protocol::records::Batches::new(&batches).map_while(Result::ok).last();
     let end_offset = last.ok_or(ExportError::Changed)?.0.next_offset();
-    let last_epoch = pieces::epoch_before(&epochs, end_offset);
-    let piece = TierPiece { high_watermark: log.high_watermark(), epochs, batches: batches.into(), ..piece };
-    Ok((PieceName { base_offset: offsets.start, end_offset, last_epoch, leader_epoch }, seal(&piece)))
+    let last_epoch = tail_backups::epoch_before(&epochs, end_offset);
+    let tail_backup =
+        TierTailBackup { high_watermark: log.high_watermark(), epochs, batches: batches.into(), ..tail_backup };
+    Ok((TailBackupName { base_offset: offsets.start, end_offset, last_epoch, leader_epoch }, seal(&tail_backup)))
 }

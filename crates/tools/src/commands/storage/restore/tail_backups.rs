@@ -1,14 +1,14 @@
-//! Joins the pieces of a partition into one more object, and ends the open transactions, whose coordinator is lost.
+//! Joins the tail backups of a partition into one more object, and ends the open transactions, whose coordinator is lost.
 
 use futures::{StreamExt, stream};
-use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPiece};
+use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierTailBackup};
 use protocol::records::{BatchHeader, Batches, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
 use storage::files::{Malformed, producer_snapshot};
 use storage::producers::Producers;
 use storage::{AbortedTransaction, ProducerEntry};
 use tier::ObjectBuilder;
-use tier::pieces::{self, PieceName, epoch_before};
 use tier::restore::{Plan, end_of};
+use tier::tail_backups::{self, TailBackupName, epoch_before};
 
 use super::partition::{Copier, NewObject};
 use crate::commands::storage::objects::{Fault, READS_AHEAD, load, unless_damaged, without};
@@ -43,7 +43,7 @@ impl Tail {
         Ok(Tail { end, producers, aborted: Vec::new(), epochs, committed })
     }
 
-    /// Returns false for a batch that the log has already, because pieces can overlap.
+    /// Returns false for a batch that the log has already, because tail backups can overlap.
     fn add(&mut self, header: &BatchHeader, batch: &[u8]) -> bool {
         if header.next_offset() <= self.end {
             return false;
@@ -79,30 +79,39 @@ impl Tail {
 }
 
 impl Copier<'_> {
-    /// Returns the newest intact piece, or an empty one. Removes the newer names.
-    pub(super) async fn newest_piece(&mut self, names: &mut Vec<PieceName>) -> Result<TierPiece, Fault> {
-        while let Some(name) = pieces::newest(names) {
+    /// Returns the newest intact tail backup, or an empty one. Removes the newer names.
+    pub(super) async fn newest_tail_backup(
+        &mut self,
+        names: &mut Vec<TailBackupName>,
+    ) -> Result<TierTailBackup, Fault> {
+        while let Some(name) = tail_backups::newest(names) {
             match unless_damaged(load(&*self.restore.source.store, &name.key(&self.from)).await, &mut self.damage)? {
-                Some(piece) => return Ok(piece),
+                Some(tail_backup) => return Ok(tail_backup),
                 None => names.retain(|it| *it != name),
             }
         }
-        Ok(TierPiece::default())
+        Ok(TierTailBackup::default())
     }
 
     /// Adds the object to the plan's manifest. Returns the end of the restored records, without the new markers.
-    pub(super) async fn join_pieces(&mut self, plan: &mut Plan) -> Result<i64, Fault> {
+    pub(super) async fn join_tail_backups(&mut self, plan: &mut Plan) -> Result<i64, Fault> {
         let (store, manifest) = (&*self.restore.source.store, &mut plan.manifest);
         let start = end_of(manifest).max(manifest.log_start_offset);
         let (index, epochs) = match manifest.objects.last() {
             Some(last) => (load(store, &self.from.index_key(last)).await?, manifest.epochs.clone()),
             None => Default::default(),
         };
-        let chain = pieces::chain(&plan.pieces, start, epoch_before(&epochs, start), &plan.newest_piece.epochs);
+        let chain = tail_backups::chain(
+            &plan.tail_backups,
+            start,
+            epoch_before(&epochs, start),
+            &plan.newest_tail_backup.epochs,
+        );
         let mut tail = Tail::after(&index, start, epochs).map_err(|error| Fault::damage(self.from.as_str(), error))?;
         let mut new = NewObject { builder: ObjectBuilder::new(plan.name.object(start)), upload: None };
         let (from, erased) = (&self.from, &self.erased);
-        let read = |key: String| async move { without(erased, &key, load::<TierPiece>(store, &key).await?.batches) };
+        let read =
+            |key: String| async move { without(erased, &key, load::<TierTailBackup>(store, &key).await?.batches) };
         let mut reads = stream::iter(&chain).map(|name| read(name.key(from))).buffered(READS_AHEAD);
         while let Some(read) = reads.next().await
             && let Some(batches) = unless_damaged(read, &mut self.damage)?

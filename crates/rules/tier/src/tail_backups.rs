@@ -1,7 +1,7 @@
-//! A *piece* has committed records that no object has yet. Only a restore reads it.
+//! A *tail backup* has committed records that no object has yet. Only a restore reads it.
 //!
-//! No metadata names the pieces, so the store can also have those of a former leader, with records that an unclean election has dropped.
-//! Two logs with the same leader epoch at an offset are equal up to that offset. So the name of a piece shows whether it belongs to a log.
+//! No metadata names the tail backups, so the store can also have those of a former leader, with records that an unclean election has dropped.
+//! Two logs with the same leader epoch at an offset are equal up to that offset. So the name of a tail backup shows whether it belongs to a log.
 
 use std::ops::Range;
 
@@ -9,31 +9,31 @@ use protocol::messages::TierEpoch;
 
 use crate::Folder;
 
-/// A piece ends after the read that reaches this size.
-pub const PIECE_BYTES: usize = 8 << 20;
-/// A larger history is left to the uploads. Pieces would copy it a second time, and without the quota.
+/// A tail backup ends after the read that reaches this size.
+pub const TAIL_BACKUP_BYTES: usize = 8 << 20;
+/// A larger history is left to the uploads. Tail backups would copy it a second time, and without the quota.
 const HISTORY_BYTES_MAX: u64 = 256 << 20;
 
-/// `<base offset>.<end offset>.<last epoch>.<leader epoch>.piece`, the name of a [sealed](crate::seal) `TierPiece`.
+/// `<base offset>.<end offset>.<last epoch>.<leader epoch>.piece`, the name of a [sealed](crate::seal) `TierTailBackup`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct PieceName {
+pub struct TailBackupName {
     /// Can be inside the first batch, or in a gap before it.
     pub base_offset: i64,
     /// The offset after the last batch.
     pub end_offset: i64,
     /// The leader epoch of the last offset, or -1.
     pub last_epoch: i32,
-    /// The epoch of the leader that wrote the piece.
+    /// The epoch of the leader that wrote the tail backup.
     pub leader_epoch: i32,
 }
 
-impl PieceName {
-    /// Takes a key or a file name. Returns `None` for any other file, also for an unfinished piece.
-    pub fn parse(key: &str) -> Option<PieceName> {
+impl TailBackupName {
+    /// Takes a key or a file name. Returns `None` for any other file, also for an unfinished tail backup.
+    pub fn parse(key: &str) -> Option<TailBackupName> {
         let mut parts = key.rsplit('/').next()?.strip_suffix(".piece")?.splitn(4, '.');
         let (base_offset, end_offset) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
         let (last_epoch, leader_epoch) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
-        (0..end_offset).contains(&base_offset).then_some(PieceName {
+        (0..end_offset).contains(&base_offset).then_some(TailBackupName {
             base_offset,
             end_offset,
             last_epoch,
@@ -43,17 +43,17 @@ impl PieceName {
 
     /// Returns the key in the store.
     pub fn key(&self, folder: &Folder) -> String {
-        let PieceName { base_offset, end_offset, last_epoch, leader_epoch } = self;
+        let TailBackupName { base_offset, end_offset, last_epoch, leader_epoch } = self;
         format!("{}/{base_offset:020}.{end_offset}.{last_epoch}.{leader_epoch}.piece", prefix(folder))
     }
 
-    /// Whether the log with these epochs has the records of this piece.
+    /// Whether the log with these epochs has the records of this tail backup.
     pub fn belongs_to(&self, epochs: &[TierEpoch]) -> bool {
         epoch_before(epochs, self.end_offset) == self.last_epoch
     }
 }
 
-/// Returns the folder of the pieces, without a trailing slash. Its listing stays short if the partition has many objects.
+/// Returns the folder of the tail backups, without a trailing slash. Its listing stays short if the partition has many objects.
 pub fn prefix(folder: &Folder) -> String {
     folder.key("pieces")
 }
@@ -63,15 +63,15 @@ pub fn epoch_before(epochs: &[TierEpoch], end_offset: i64) -> i32 {
     epochs[..epochs.partition_point(|it| it.start_offset < end_offset)].last().map_or(-1, |it| it.epoch)
 }
 
-/// Returns the last piece of the last leader. Its epochs describe the log to restore.
-pub fn newest(names: &[PieceName]) -> Option<PieceName> {
+/// Returns the last tail backup of the last leader. Its epochs describe the log to restore.
+pub fn newest(names: &[TailBackupName]) -> Option<TailBackupName> {
     names.iter().copied().max_by_key(|name| (name.leader_epoch, name.end_offset))
 }
 
-/// Returns the pieces of the log with these `epochs` that continue at `start`, in order, up to the first hole. They can overlap.
+/// Returns the tail backups of the log with these `epochs` that continue at `start`, in order, up to the first hole. They can overlap.
 ///
-/// `last_epoch` is that of the record before `start`, or -1. If the log has another epoch there, no piece continues the tier.
-pub fn chain(names: &[PieceName], start: i64, last_epoch: i32, epochs: &[TierEpoch]) -> Vec<PieceName> {
+/// `last_epoch` is that of the record before `start`, or -1. If the log has another epoch there, no tail backup continues the tier.
+pub fn chain(names: &[TailBackupName], start: i64, last_epoch: i32, epochs: &[TierEpoch]) -> Vec<TailBackupName> {
     let own_epoch = epoch_before(epochs, start);
     if own_epoch != last_epoch && own_epoch.min(last_epoch) >= 0 {
         return Vec::new();
@@ -86,11 +86,11 @@ pub fn chain(names: &[PieceName], start: i64, last_epoch: i32, epochs: &[TierEpo
     names
 }
 
-/// Returns the offset of a new leader's first piece. `history` has the segments from the tier's end on that are ready for their upload.
+/// Returns the offset of a new leader's first tail backup. `history` has the segments from the tier's end on that are ready for their upload.
 ///
-/// A topic of `generation` 0 was always tiered. Its segments only wait for a quota or a copy lag, so the pieces never skip them.
+/// A topic of `generation` 0 was always tiered. Its segments only wait for a quota or a copy lag, so the tail backups never skip them.
 pub fn continuation(
-    names: &[PieceName],
+    names: &[TailBackupName],
     epochs: &[TierEpoch],
     generation: i64,
     history: Range<i64>,
@@ -101,7 +101,7 @@ pub fn continuation(
     end_from(history.start).or_else(|| end_from(start)).unwrap_or(start)
 }
 
-/// Whether no restore needs a file of the pieces' folder, because the tier ends at `tier_end`. Even a former leader may delete it.
+/// Whether no restore needs a file below [`prefix`], because the tier ends at `tier_end`. Even a former leader may delete it.
 pub fn is_garbage(key: &str, tier_end: i64) -> bool {
-    key.split('#').next().and_then(PieceName::parse).is_some_and(|name| name.end_offset <= tier_end)
+    key.split('#').next().and_then(TailBackupName::parse).is_some_and(|name| name.end_offset <= tier_end)
 }
