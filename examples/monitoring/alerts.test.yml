@@ -255,11 +255,11 @@ tests:
 
   - interval: 1m
     input_series:
-      - series: 'yeoul_group_shared{job="shop",instance="a:9095",consumergroup="g",rule="E",evidence="They differ.",first="billing",second="audit"}'
+      - series: 'yeoul_group_id_collision{job="shop",instance="a:9095",consumergroup="g",rule="E",evidence="They differ.",first="billing",second="audit"}'
         values: _x5 1x50
     alert_rule_test:
-      - {alertname: YeoulGroupShared, eval_time: 4m}
-      - alertname: YeoulGroupShared
+      - {alertname: YeoulGroupIdCollision, eval_time: 4m}
+      - alertname: YeoulGroupIdCollision
         eval_time: 6m
         exp_alerts:
           - exp_labels: {severity: warning, job: shop, instance: "a:9095", consumergroup: g, rule: E, evidence: They differ., first: billing, second: audit}

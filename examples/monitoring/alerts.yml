@@ -280,8 +280,8 @@ groups:
           summary: "The table {{ $labels.table }} of {{ $labels.instance }} rejects new state of a client"
           description: "The log names the principal, and the setting that raises the limit."
 
-      - alert: YeoulGroupShared
-        expr: yeoul_group_shared == 1
+      - alert: YeoulGroupIdCollision
+        expr: yeoul_group_id_collision == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.first }} and {{ $labels.second }} share the group {{ $labels.consumergroup }}"

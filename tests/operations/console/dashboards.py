@@ -130,11 +130,11 @@ def unknown_names(expression, shown_labels, metrics):
     yield from used_labels - known_labels
 
 
-def scrape_with_shared_group(broker):
-    """Only a shared group has `yeoul_group_shared`. The group is empty afterwards, so that its alert ends."""
+def scrape_with_collision(broker):
+    """Only a group with two applications has `yeoul_group_id_collision`. The group is empty afterwards, so that its alert ends."""
     (member,) = form_group(broker, "mixed", [("billing", {})])
     member.connection.ask("JoinGroup", 5, {"group_id": "mixed", "session_timeout_ms": 60_000, "protocol_type": "connect"})
-    wait_until(lambda: "yeoul_group_shared" in scrape(broker), SECONDS_MAX, "the rejected join is reported", 0.2)
+    wait_until(lambda: "yeoul_group_id_collision" in scrape(broker), SECONDS_MAX, "the rejected join is reported", 0.2)
     metrics = scrape(broker)
     member.connection.ask("LeaveGroup", 3, {"group_id": "mixed", "members": [{"member_id": member.id}]})
     return metrics
@@ -142,7 +142,7 @@ def scrape_with_shared_group(broker):
 
 def names_exist(broker):
     produce_and_consume(broker)
-    metrics = scrape_with_shared_group(broker)
+    metrics = scrape_with_collision(broker)
     wrong = 'sum by (node) (rate(kafka_log_size[1m])) + kafka_log_log_size{topic="none"}'
     check(len(list(unknown_names(wrong, ["disk"], metrics))) == 4, "the check accepts wrong names")
     for expression, labels in [*panel_queries(), *variable_queries(), *alerts().values()]:

@@ -1,4 +1,4 @@
-"""Shared groups, the causes of lag and their remedies, with real clients. For Yeoul only. `--only=AREA,AREA` selects areas."""
+"""Group id collisions, the causes of lag and their remedies, with real clients. For Yeoul only. `--only=AREA,AREA` selects areas."""
 
 import pkgutil
 import sys

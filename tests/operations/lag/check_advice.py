@@ -155,7 +155,7 @@ def modern(case):
 
 
 def held(case):
-    """held partition: wait until the delay of the growth has passed"""
+    """withheld partition: wait until the delay of the growth has passed"""
     case.create(1)
     case.write(1)
     case.member(settings={"topic.metadata.refresh.interval.ms": 500})
@@ -163,7 +163,7 @@ def held(case):
     case.yeoul("topics", "--alter --topic held --partitions 2 --keep-key-order --key-order-delay 15s")
     case.producer = Producer(case.servers)
     case.write(5, partition=1)
-    same(case.diagnosed("held partition")["headline"], "held may not read partition 1 of held yet")
+    same(case.diagnosed("withheld partition")["headline"], "held may not read partition 1 of held yet")
     case.falls_to(0)
 
 
@@ -274,7 +274,7 @@ def serial(case):
 
 
 def waiting(case):
-    """held partition: an ordered share group waits for the delay of the growth too"""
+    """withheld partition: an ordered share group waits for the delay of the growth too"""
     case.create(1)
     case.write(1)
     ordered(case, 1, 0)
@@ -282,7 +282,7 @@ def waiting(case):
     case.yeoul("topics", "--alter --topic waiting --partitions 2 --keep-key-order --key-order-delay 15s")
     case.producer = Producer(case.servers)
     case.write(5, partition=1)
-    case.diagnosed("held partition")
+    case.diagnosed("withheld partition")
     case.falls_to(0)
 
 

@@ -115,9 +115,9 @@ def drain(groups):
         group.close()
 
 
-def is_held(nodes, group, count):
+def is_withheld(nodes, group, count):
     lines = (line for node in nodes for line in node.log.read_text().splitlines())
-    return any("holds partitions" in line and group.name in line and f"partitions={count}" in line for line in lines)
+    return any("withholds partitions" in line and group.name in line and f"partitions={count}" in line for line in lines)
 
 
 def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
@@ -133,10 +133,10 @@ def lagging_groups_keep_the_order(broker, nodes, fail, replicas=1):
     topic.await_ends(2)
     topic.grow(8)
     topic.produce(8)
-    poll_until(groups, lambda group: is_held(nodes, group, 6), "the coordinator holds six partitions")
+    poll_until(groups, lambda group: is_withheld(nodes, group, 6), "the coordinator withholds six partitions")
     fail()
     groups.append(Group(topic, "created-later", CLASSIC))
-    poll_until(groups, lambda group: is_held(nodes, group, 6), "the coordinator holds six partitions of the new group")
+    poll_until(groups, lambda group: is_withheld(nodes, group, 6), "the coordinator withholds six partitions of the new group")
     same([group.records for group in groups if group.records], [])
     drain(groups)
 
@@ -146,7 +146,7 @@ def a_group_that_starts_at_the_end_loses_nothing(broker, settings, seconds=SECON
     topic.produce(2)
     topic.grow(4)
     group = Group(topic, topic.name, CLASSIC | settings | {"auto.offset.reset": "latest"}, is_stuck=False)
-    poll_until([group], lambda group: is_held([broker], group, 2), "the coordinator holds the new partitions")
+    poll_until([group], lambda group: is_withheld([broker], group, 2), "the coordinator withholds the new partitions")
     topic.produce(4, rounds=1)
     moved = [key for key in KEYS if zlib.crc32(key.encode()) % 4 >= 2]
 
@@ -156,7 +156,7 @@ def a_group_that_starts_at_the_end_loses_nothing(broker, settings, seconds=SECON
             topic.producer.produce(topic.name, "0", "other", partition)
         return all(group.records[key] == [2] for key in moved)
 
-    poll_until([group], has_moved_keys, "the records of the held partitions arrive", seconds)
+    poll_until([group], has_moved_keys, "the records of the withheld partitions arrive", seconds)
     group.close()
 
 

@@ -68,7 +68,7 @@ class Case(ExitStack):
 
     def metric(self):
         lines = Browser(self.broker, basic("admin")).request("GET", "/metrics").expect(200).body.decode().splitlines()
-        return next((line for line in lines if line.startswith(f'yeoul_group_shared{{consumergroup="{self.group}"')), "")
+        return next((line for line in lines if line.startswith(f'yeoul_group_id_collision{{consumergroup="{self.group}"')), "")
 
     def log(self):
         return "\n".join(line for line in self.broker.log.read_text().splitlines() if f'group="{self.group}"' in line or f"group={self.group} " in f"{line} ")

@@ -17,7 +17,7 @@ pub const REPORT_CLIENT_ID: &str = "yeoul-report";
 pub enum ReportKind {
     /// `LagQuery` and `LagReport` of the crate `diagnostics`, as JSON. Each broker reports the groups of the whole cluster.
     Lag = 0,
-    /// The query is a group id, or empty for all shared and reserved groups of the coordinator. The report is a list of
+    /// The query is a group id, or empty for all of the coordinator's groups with a collision or a reservation. The report is a list of
     /// `diagnostics::NameReport`, in the encoding of that crate.
     GroupNames = 1,
     /// The query is empty. The report is the JSON of the broker's HTTP path `/cache`. It needs `Describe` on the cluster.

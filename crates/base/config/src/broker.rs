@@ -61,7 +61,7 @@ pub struct BrokerConfig {
     pub log_cleaner: LogCleaner,
     /// Limits and timeouts of groups.
     pub groups: Groups,
-    /// The rules for unknown and shared group names.
+    /// The rules for unknown group ids, and for group id collisions.
     pub group_names: GroupNames,
     /// Consumer groups (KIP-848).
     pub consumer_groups: ConsumerGroups,

@@ -17,7 +17,7 @@ use protocol::messages::{ListGroupsRequest, ListGroupsResponse, OffsetCommitRequ
 
 use crate::catalog::Catalog;
 use crate::context::Context;
-use crate::hold::Hold;
+use crate::withholding::Withholding;
 use crate::{CommittedOffset, GroupSummary, GroupType, LiveGroups, Rebalance, Rejection};
 
 /// A group of any kind in the memory of its coordinator.
@@ -38,7 +38,7 @@ pub(crate) trait AnyGroup {
     fn size(&self) -> usize;
 
     /// The topics to which a member subscribes. Empty if the protocol has no subscriptions, and `None` if they are unknown or
-    /// more than [`TOPICS_MAX`](crate::sharing::TOPICS_MAX).
+    /// more than [`TOPICS_MAX`](crate::collision::TOPICS_MAX).
     fn subscription(&self, _member_id: &str) -> Option<Vec<String>> {
         Some(Vec::new())
     }
@@ -73,8 +73,8 @@ pub(crate) trait AnyGroup {
         self.is_subscribed_to(topic)
     }
 
-    /// `None` if this kind of group has no holds.
-    fn hold(&self) -> Option<&Hold> {
+    /// `None` if the coordinator withholds no partitions from this kind of group.
+    fn withholding(&self) -> Option<&Withholding> {
         None
     }
 

@@ -40,7 +40,7 @@
 //!   generation in the log. Kafka reverts only the one change.
 //! - OffsetFetch, DescribeGroups and ListGroups wait for earlier writes until a commit times out. After that, OffsetFetch returns the
 //!   replicated offsets, and the other two can show uncommitted changes.
-//! - Groups start at offset 0 of new partitions, and the coordinator can hold partitions: see `docs/decisions/holds.md`.
+//! - Groups start at offset 0 of new partitions, and the coordinator can withhold partitions: see `docs/decisions/holds.md`.
 //! - `docs/decisions/consumer-groups.md` lists the differences of consumer groups.
 //! - `docs/decisions/share-members.md` lists the differences of share groups.
 //! - `docs/decisions/streams-groups.md` lists the differences of streams groups.
@@ -51,11 +51,11 @@ pub mod share_state;
 pub mod transactions;
 
 mod catalog;
+mod collision;
 mod consumer;
 mod context;
 mod counts;
 mod group;
-mod hold;
 mod kind;
 mod log;
 mod memory;
@@ -70,14 +70,14 @@ mod reservation;
 mod sessions;
 mod settings;
 mod share;
-mod sharing;
 mod state;
 mod streams;
 mod subscription;
 mod summary;
+mod withholding;
 
+pub use collision::application_name;
 pub use consumer::{ConsumerRecord, TopicRegex, validate_heartbeat};
-pub use hold::{SKIP_MEMBER_ID, held_share_partitions};
 pub use log::{Loader, LogRecord, to_batches};
 pub use memory::Resized;
 pub use notice::{Cause, GroupType, Notice, Rebalance};
@@ -93,10 +93,10 @@ pub use settings::Settings;
 pub use share::{
     ShareRecord, ShareReply, ShareRequest, StateAction, StateChange, TopicChange, validate_share_heartbeat,
 };
-pub use sharing::application_name;
 pub use state::{GroupCoordinatorState, LiveGroups, SavedGroup, Timer};
 pub use streams::{MissingTopics, StreamsRecord, StreamsStatus, validate_streams_heartbeat};
 pub use summary::{GroupSummary, MemberSummary};
+pub use withholding::{SKIP_MEMBER_ID, withheld_share_partitions};
 
 /// The coordinator of one partition of `__consumer_offsets`.
 pub type Coordinator = coordinator_runtime::Runtime<GroupCoordinatorState>;

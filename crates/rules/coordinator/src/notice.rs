@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use diagnostics::{Client, Dropout, Rewind, Sharing, Side};
+use diagnostics::{Client, Dropout, GroupIdCollision, Rewind, Side};
 
 use crate::{Denial, StateChange};
 
@@ -21,7 +21,7 @@ pub enum Notice {
     Rewound(Arc<str>, Box<Rewind>),
     /// The assignment of a member, or the topics of a regular expression, exceed `max.message.bytes`. The group keeps its assignment.
     TooLarge(Arc<str>),
-    /// The new assignment of a group omits this many held partitions. 0 means that a hold has ended.
+    /// The new assignment of a group omits this many partitions. 0 means that the coordinator has released them all.
     Withheld(Arc<str>, usize),
     /// A skip has moved a group in this topic and partition to this offset.
     Skipped(Arc<str>, Arc<str>, i32, i64),
@@ -30,7 +30,7 @@ pub enum Notice {
     /// The broker must initialize partitions of a share group, and report the outcome with [`ShareRequest`](crate::ShareRequest).
     ShareState(StateChange),
     /// Two applications use a group, or may do so.
-    Shared(Arc<str>, Box<Sharing>),
+    Collision(Arc<str>, Box<GroupIdCollision>),
     /// A group has shown no sign of a second application for a minute.
     Separated(Arc<str>),
     /// A client may not use a group. The group id is cut, and has no control characters.
@@ -89,7 +89,7 @@ pub enum Cause {
     /// The group exceeds `group.max.size`, or its record exceeds `max.message.bytes`.
     GroupTooLarge,
     /// The coordinator takes partitions from the members, or returns them.
-    PartitionsHeld,
+    PartitionsWithheld,
 }
 
 impl Cause {
@@ -105,7 +105,7 @@ impl Cause {
         Cause::AssignorChanged,
         Cause::SettingsChanged,
         Cause::GroupTooLarge,
-        Cause::PartitionsHeld,
+        Cause::PartitionsWithheld,
     ];
 
     /// The name in the log, in metrics and in JSON.
@@ -121,7 +121,7 @@ impl Cause {
             Cause::AssignorChanged => "assignor_changed",
             Cause::SettingsChanged => "settings_changed",
             Cause::GroupTooLarge => "group_too_large",
-            Cause::PartitionsHeld => "partitions_held",
+            Cause::PartitionsWithheld => "partitions_held",
         }
     }
 
@@ -138,8 +138,8 @@ impl Cause {
             Cause::AssignorChanged => "requested another assignor",
             Cause::SettingsChanged => "the assignment settings of the group changed",
             Cause::GroupTooLarge => "the group exceeds group.max.size, or max.message.bytes of __consumer_offsets",
-            Cause::PartitionsHeld => {
-                "the coordinator holds or releases partitions, for a skip or for the order of keys"
+            Cause::PartitionsWithheld => {
+                "the coordinator withholds or releases partitions, for a skip or for the order of keys"
             }
         }
     }

@@ -7,9 +7,9 @@ use authorizer::Hosts;
 use config::keys::group::*;
 use diagnostics::Side;
 
+use crate::collision::{fingerprint, side_of};
 use crate::context::Context;
 use crate::notice::printable;
-use crate::sharing::{fingerprint, side_of};
 use crate::{Caller, LiveGroups, Notice, Request};
 
 /// A partition logs this many different rejections in a minute.

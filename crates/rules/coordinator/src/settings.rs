@@ -32,7 +32,7 @@ pub struct Settings {
     pub share: ShareGroups,
     /// The defaults and limits of streams groups.
     pub streams: StreamsGroups,
-    /// The rules for unknown and shared group names.
+    /// The rules for unknown group ids, and for group id collisions.
     pub names: GroupNames,
 }
 

@@ -16,6 +16,7 @@ use protocol::messages::{
 pub(crate) use errors::{deletion, of_append};
 
 use crate::catalog::Catalog;
+use crate::collision::Watches;
 use crate::consumer::{ConsumerGroup, SavedConsumerGroup};
 use crate::context::Context;
 use crate::group::{Group, Joining, leave_each};
@@ -23,7 +24,6 @@ use crate::memory::{group_bytes, metadata_bytes};
 use crate::offsets::{OffsetKey, OffsetState, Offsets, PendingOffset};
 use crate::reservation::LoggedDenials;
 use crate::share::{SavedShareGroup, ShareGroup};
-use crate::sharing::Watches;
 use crate::streams::{Heartbeat, SavedStreamsGroup, StreamsGroup};
 use crate::{
     ConsumerRecord, GroupType, Notice, Record, Reply, Request, Resized, Settings, ShareRecord, ShareReply,
@@ -108,12 +108,12 @@ pub enum Timer {
         group: Arc<str>,
     },
     /// The next review of the partitions that a group must not read.
-    Hold {
+    Withheld {
         /// The group id.
         group: Arc<str>,
     },
     /// The next review of a group for a second application.
-    Sharing {
+    Collision {
         /// The group id.
         group: Arc<str>,
     },
@@ -389,7 +389,7 @@ impl ReplicatedState for GroupCoordinatorState {
             live.groups.insert(id, group);
         }
         live.repeat_recent_growths(&mut context);
-        live.restore_holds(&mut context);
+        live.restore_withheld(&mut context);
         self.groups.keys().for_each(|group_id| live.schedule_review(group_id, &mut context));
         context.set_timer(Timer::Retention, self.settings.offsets_retention_check_interval_ms);
         live
@@ -453,11 +453,11 @@ impl ReplicatedState for GroupCoordinatorState {
             Timer::Sync { group } => {
                 live.groups.get_mut(group).into_iter().for_each(|group| group.sync_timer_fired(&mut context));
             }
-            Timer::Hold { group } => {
+            Timer::Withheld { group } => {
                 live.resized.note(group);
-                live.holding(group).into_iter().for_each(|group| crate::hold::review(group, &mut context));
+                live.reassignable(group).into_iter().for_each(|group| crate::withholding::review(group, &mut context));
             }
-            Timer::Sharing { group } => live.review_sharing(group, &mut context),
+            Timer::Collision { group } => live.review_collision(group, &mut context),
             Timer::Retention => self.expire_offsets(live, &mut context),
         }
         if let Timer::Session { group, .. } | Timer::Join { group } | Timer::Sync { group } = &timer {

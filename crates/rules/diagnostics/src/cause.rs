@@ -78,14 +78,15 @@ pub enum Diagnosis {
         topic: Arc<str>,
     },
     /// The coordinator withholds a partition from the members on purpose.
-    Held {
+    #[serde(rename = "held")]
+    Withheld {
         /// The name of the topic.
         topic: Arc<str>,
         /// The number of the partition.
         partition: i32,
         /// After a growth that keeps the order of keys, the old partition that the group must read first. `None` during a skip.
         waits_for_partition: Option<i32>,
-        /// The earliest end of the hold.
+        /// The earliest time at which the coordinator releases the partition.
         until_ms: Option<i64>,
     },
     /// Members drop out again and again, and the committed offset stays the same. They crash on a record at this offset or later in

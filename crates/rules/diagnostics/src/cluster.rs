@@ -246,7 +246,7 @@ impl Sample {
 fn hide_other_topics(groups: &mut [Arc<Group>], topics: &[Arc<Topic>]) {
     let visible: HashSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
     for group in groups {
-        if group.sharing.is_some() || !group.topics.iter().all(|read| visible.contains(&*read.topic)) {
+        if group.collision.is_some() || !group.topics.iter().all(|read| visible.contains(&*read.topic)) {
             *group = Arc::new(group.restricted(|topic| visible.contains(topic)));
         }
     }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::history::{Day, Hour, Point, combined};
 use crate::merge::Pace;
 use crate::topic::{known_sum, known_total, numbered};
-use crate::{DAY_MS, Forecast, Lag, Lookup, Obstacles, Reason, Sharing};
+use crate::{DAY_MS, Forecast, GroupIdCollision, Lag, Lookup, Obstacles, Reason};
 
 /// The progress of a group in a topic, or in all its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, JsonSchema)]
@@ -66,7 +66,7 @@ pub struct Group {
     /// The members, ordered by client id.
     pub members: Vec<Member>,
     /// The coordinator's finding that two applications use the group.
-    pub sharing: Option<Box<Sharing>>,
+    pub collision: Option<Box<GroupIdCollision>>,
     /// They can name topics that are missing in `topics`. No diagnosis contains such a topic.
     pub(crate) obstacles: Option<Box<Obstacles>>,
 }
@@ -243,7 +243,7 @@ impl Group {
             progress: Progress::of_topics(&topics, !self.members.is_empty()),
             topics,
             members: self.members.clone(),
-            sharing: self.sharing.as_ref().map(|sharing| Box::new(sharing.restricted(&is_visible))),
+            collision: self.collision.as_ref().map(|collision| Box::new(collision.restricted(&is_visible))),
             obstacles: self.obstacles.clone(),
         }
     }

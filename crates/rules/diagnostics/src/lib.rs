@@ -13,6 +13,7 @@ mod capacity;
 mod cause;
 mod clues;
 mod cluster;
+mod collision;
 mod contact;
 mod diagnosis;
 mod forecast;
@@ -24,7 +25,6 @@ mod problem;
 mod reading;
 mod scrub;
 mod setbacks;
-mod sharing;
 mod topic;
 mod wire;
 mod witness;
@@ -35,6 +35,7 @@ pub use broker::{
 pub use cause::{Capacity, Client, Diagnosis, HotKey, Quota, Rebalance, RewoundPartition, Trend};
 pub use clues::{Detail, FetchDelay, Transaction};
 pub use cluster::{Permissions, Sample, SilentBroker, Totals};
+pub use collision::{CollisionKind, GroupIdCollision, NameReport, Separation, Side};
 pub use contact::{Contact, Controller, Quorum};
 pub use group::{Group, GroupPartition, GroupTopic, GroupType, Member, Progress, ReadSource};
 pub use history::Point;
@@ -42,12 +43,11 @@ pub use lag::{BEHIND_MS, Forecast, Lag, Reason};
 pub use merge::{Draft, Merger};
 pub use problem::{Problem, Severity, Subject};
 pub use reading::{
-    Commit, DiskReading, GroupReading, HeldPartition, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading,
-    Obstacles, PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading,
+    Commit, DiskReading, GroupReading, LARGEST_TOPICS, Layout, LogReading, Lookup, MemberReading, Obstacles,
+    PartitionLayout, Position, Reading, ShareOffset, Skip, TopicLayout, TopicReading, WithheldPartition,
 };
 pub use scrub::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport, offset_list};
 pub use setbacks::{DROPOUT_WINDOW_MS, Dropout, Rewind, SetbackBook, Setbacks};
-pub use sharing::{NameReport, Separation, Sharing, SharingKind, Side};
 pub use topic::{
     Counters, Health, HotPartition, LogExtent, LowMinimum, Partition, Retention, TierExtent, Topic, Traffic,
 };

@@ -272,7 +272,8 @@ pub enum Problem {
         topic: Arc<str>,
     },
     /// Two applications use the same `group.id`, so each gets a part of the messages.
-    SharedGroup {
+    #[serde(rename = "shared_group")]
+    GroupIdCollision {
         /// The group id.
         group: Arc<str>,
         /// The application that joined first.
@@ -303,7 +304,7 @@ impl Problem {
             | Problem::BudgetExhausted { .. }
             | Problem::TierFails { .. }
             | Problem::DiskNearlyFull { .. }
-            | Problem::SharedGroup { .. }
+            | Problem::GroupIdCollision { .. }
             | Problem::SingleCopy { .. }
             | Problem::LosesMessages { is_abandoned: true, .. }
             | Problem::LostMessages { is_abandoned: true, .. } => Severity::Warning,
@@ -331,7 +332,7 @@ impl Problem {
         match self {
             Problem::LosesMessages { group, .. }
             | Problem::LostMessages { group, .. }
-            | Problem::SharedGroup { group, .. } => Some(group),
+            | Problem::GroupIdCollision { group, .. } => Some(group),
             _ => None,
         }
     }
@@ -352,7 +353,7 @@ impl Problem {
             | Problem::ControllerObserves { .. } => (6, 0),
             Problem::FaultyReplicas { .. } | Problem::TierFails { .. } => (7, 0),
             Problem::BudgetExhausted { .. } => (8, 0),
-            Problem::SharedGroup { .. } => (9, 0),
+            Problem::GroupIdCollision { .. } => (9, 0),
             Problem::DiskFills { in_ms, .. } | Problem::WitnessFills { in_ms, .. } => (10, *in_ms),
             Problem::LosesMessages { in_ms, .. } => (11, *in_ms),
             Problem::LostMessages { .. } => (12, 0),
@@ -559,8 +560,8 @@ fn spare_disk(filling: &Disk, owner: &Broker) -> Option<(String, u64)> {
 fn of_group(group: &Group, now_ms: i64) -> Option<Problem> {
     loss(group, now_ms).or_else(|| {
         let [first, second] =
-            group.shared().map(|found| [&found.first, &found.second].map(|side| side.label().to_owned()))?;
-        Some(Problem::SharedGroup { group: group.id.clone(), first, second })
+            group.collision_warning().map(|found| [&found.first, &found.second].map(|side| side.label().to_owned()))?;
+        Some(Problem::GroupIdCollision { group: group.id.clone(), first, second })
     })
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Condition, Contact, Counters, DiskState, FetchDelay, GroupType, LogExtent, Member, Process, ReadSource, Rebalance,
-    Retention, Setbacks, Sharing, WitnessDisk, WitnessRole,
+    Condition, Contact, Counters, DiskState, FetchDelay, GroupIdCollision, GroupType, LogExtent, Member, Process,
+    ReadSource, Rebalance, Retention, Setbacks, WitnessDisk, WitnessRole,
 };
 
 /// The brokers and topics in the metadata, and the nodes that answer.
@@ -151,7 +151,7 @@ pub struct GroupReading {
     /// The progress of a share group by topic. Partitions without a start offset are missing.
     pub share_offsets: Vec<(String, Vec<ShareOffset>)>,
     /// The finding that two applications use the group.
-    pub sharing: Option<Box<Sharing>>,
+    pub collision: Option<Box<GroupIdCollision>>,
     /// `None` if there are none, as for most groups.
     pub obstacles: Option<Box<Obstacles>>,
 }
@@ -164,7 +164,7 @@ pub struct Obstacles {
     /// The start of the rebalance that is in progress.
     pub rebalance: Option<Rebalance>,
     /// The partitions that no member may get yet, ordered by topic and number.
-    pub held: Vec<HeldPartition>,
+    pub withheld: Vec<WithheldPartition>,
     /// The skips that wait, or that have ended in the last minutes.
     pub skips: Vec<Skip>,
     /// Whether a classic group belongs to Kafka Streams.
@@ -188,7 +188,7 @@ pub struct Skip {
 
 /// A partition that the coordinator withholds from the members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HeldPartition {
+pub struct WithheldPartition {
     /// The name of the topic.
     pub topic: Arc<str>,
     /// The number of the partition.

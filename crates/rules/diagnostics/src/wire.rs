@@ -8,10 +8,11 @@ use std::sync::Arc;
 use protocol::Uuid;
 
 use crate::{
-    Client, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Fault, FetchDelay, GroupReading, GroupType,
-    HeldPartition, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading, NameReport, Obstacles, Position,
-    Process, Quota, ReadSource, Reading, Rebalance, ReplicaFault, Retention, Rewind, RewoundPartition, Setbacks,
-    ShareOffset, Sharing, SharingKind, Shortage, Side, Skip, TierExtent, TopicReading, WitnessDisk,
+    Client, CollisionKind, Commit, Condition, Counters, DiskReading, DiskState, Dropout, Fault, FetchDelay,
+    GroupIdCollision, GroupReading, GroupType, HotKey, LogExtent, LogReading, Lookup, Member, MemberReading,
+    NameReport, Obstacles, Position, Process, Quota, ReadSource, Reading, Rebalance, ReplicaFault, Retention, Rewind,
+    RewoundPartition, Setbacks, ShareOffset, Shortage, Side, Skip, TierExtent, TopicReading, WithheldPartition,
+    WitnessDisk,
 };
 
 /// Raise this with each change of the encoding. A broker with another version counts as silent.
@@ -210,14 +211,14 @@ impl Wire for GroupType {
     }
 }
 
-impl Wire for SharingKind {
+impl Wire for CollisionKind {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(*self as u8);
     }
 
     fn take(input: &mut &[u8]) -> Option<Self> {
         let number = *input.split_off_first()?;
-        SharingKind::RULES.into_iter().map(|(kind, ..)| kind).find(|kind| *kind as u8 == number)
+        CollisionKind::RULES.into_iter().map(|(kind, ..)| kind).find(|kind| *kind as u8 == number)
     }
 }
 
@@ -298,21 +299,21 @@ structures! {
     LogExtent { first_offset, next_offset, size_bytes, tier, last_append_ms, in_memory_since_ms }
     TierExtent { local_bytes, tiered_bytes, waiting_since_ms }
     Counters { messages, produced_bytes, consumed_bytes }
-    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, sharing, obstacles }
-    Obstacles { setbacks, rebalance, held, skips, is_streams, orders_keys }
+    GroupReading { id, group_type, state, state_since_ms, protocol_type, members, commits, share_offsets, collision, obstacles }
+    Obstacles { setbacks, rebalance, withheld, skips, is_streams, orders_keys }
     Skip { topic, partition, from_offset, to_offset }
     Setbacks { dropouts, rewind }
     Dropout { event, joined_ms, heard_ms, exceeds_poll_interval }
     Rebalance { cause, member, reason, at_ms }
     Rewind { author, by_member, at_ms, partitions }
     RewoundPartition { topic, partition, from_offset, to_offset }
-    HeldPartition { topic, partition, parent }
+    WithheldPartition { topic, partition, parent }
     FetchDelay { client, period_ms, throttled_ms, disk_ms, quota }
     Quota { key, limit, user, client_id }
     Client { client_id, host }
     HotKey { key, messages, counted }
-    NameReport { group, sharing, members, has_offsets, topics, reservation, skips }
-    Sharing { rule, kind, evidence, is_warning, since_ms, first, second }
+    NameReport { group, collision, members, has_offsets, topics, reservation, skips }
+    GroupIdCollision { rule, kind, evidence, is_warning, since_ms, first, second }
     Side { name, client_id, principal, library, hosts, topics, members, joined_ms }
     MemberReading { member, assignment }
     Member { member_id, instance_id, client_id, host, software, principal, joined_ms }

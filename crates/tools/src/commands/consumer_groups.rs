@@ -3,6 +3,7 @@
 //! The tools for share groups and streams groups use the public modules too.
 
 mod arguments;
+pub mod collision;
 pub mod deletion_results;
 pub mod describe;
 pub mod flags;
@@ -12,7 +13,6 @@ pub mod new_offsets;
 mod regex;
 mod reservation;
 pub mod reset;
-pub mod sharing;
 mod skip;
 pub mod time;
 mod watch;
@@ -77,7 +77,7 @@ async fn act(args: &ConsumerGroupsArgs, action: Action, out: &mut impl Write) ->
             let options = DescribeOptions { view, verbose: args.verbose, output };
             let described = describe(&mut cluster, &groups, options, out).await;
             out.flush()?;
-            sharing::explain(&mut cluster, &groups, &args.general).await;
+            collision::explain(&mut cluster, &groups, &args.general).await;
             described
         }
         Action::Reservation(change) => reservation::run(&mut cluster, &change, &args.general, out).await,
@@ -139,9 +139,9 @@ async fn describe(
         match group {
             Ok(group) => groups.push(group),
             Err(error)
-                if error.code() == Some(ErrorCode::GroupIdNotFound) && sharing::is_reserved(cluster, id).await =>
+                if error.code() == Some(ErrorCode::GroupIdNotFound) && collision::is_reserved(cluster, id).await =>
             {
-                say(format_args!("Group {} has neither members nor offsets yet.", sharing::printable(id)));
+                say(format_args!("Group {} has neither members nor offsets yet.", collision::printable(id)));
             }
             Err(error) => return Err(undescribed(cluster, id, &error).await),
         }

@@ -15,7 +15,7 @@ use arguments::{Action, View};
 
 use super::consumer_groups::flags::{Reset, only_group};
 use super::consumer_groups::reset::{self, Plan};
-use super::consumer_groups::{deletion_results, describe, new_offsets, sharing};
+use super::consumer_groups::{collision, deletion_results, describe, new_offsets};
 use crate::connection::{block_on, now_ms};
 use crate::group_kind::{self, GroupKind, failure, if_found, print};
 use crate::java::exceptions;
@@ -79,7 +79,7 @@ async fn describe(cluster: &mut Cluster, args: &ShareGroupsArgs, view: View) -> 
             Output::Text => work.step(print_table(cluster, &group, view, args.verbose)).await?,
         }
     }
-    sharing::explain(cluster, &ids, &args.general).await;
+    collision::explain(cluster, &ids, &args.general).await;
     if args.general.form.output == Output::Json { print([Value::from(rows)]) } else { Ok(()) }
 }
 

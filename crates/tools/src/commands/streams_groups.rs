@@ -113,7 +113,7 @@ async fn describe(
             }
         }
     }
-    consumer_groups::sharing::explain(cluster, &ids.into_iter().collect(), &args.general).await;
+    consumer_groups::collision::explain(cluster, &ids.into_iter().collect(), &args.general).await;
     print((args.general.form.output == Output::Json).then(|| Value::from(rows)))?;
     if is_complete { Ok(()) } else { Err(Failure::Reported) }
 }

@@ -12,7 +12,7 @@ pub use sticky::{PreviousAssignment, assign_sticky};
 /// The topics that each member subscribes to.
 pub type Members = BTreeMap<String, Vec<String>>;
 /// The partitions for each member, by topic.
-pub type Shares = BTreeMap<String, Vec<(String, Vec<i32>)>>;
+pub type Assignments = BTreeMap<String, Vec<(String, Vec<i32>)>>;
 
 /// A strategy to distribute partitions among group members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,12 @@ impl Assignor {
     }
 
     /// Computes the assignment. Only the sticky assignors use the previous assignment.
-    pub fn assign(self, topics: &Counts, members: &Members, previous: &BTreeMap<String, PreviousAssignment>) -> Shares {
+    pub fn assign(
+        self,
+        topics: &Counts,
+        members: &Members,
+        previous: &BTreeMap<String, PreviousAssignment>,
+    ) -> Assignments {
         match self {
             Assignor::Range => assign_ranges(topics, members),
             Assignor::RoundRobin => assign_in_turn(topics, members),
@@ -83,15 +88,15 @@ fn by_topic(partitions: Vec<TopicPartition>) -> Vec<(String, Vec<i32>)> {
 }
 
 /// Gives one partition after another to the next member that subscribes to its topic, in the order of the member ids.
-fn assign_in_turn(topics: &Counts, members: &Members) -> Shares {
+fn assign_in_turn(topics: &Counts, members: &Members) -> Assignments {
     let mut partitions: BTreeMap<&str, Vec<TopicPartition>> =
         members.keys().map(|member| (member.as_str(), Vec::new())).collect();
     let mut turn = members.iter().cycle();
     for (topic, count) in topics.iter().filter(|(topic, _)| members.values().any(|wants| wants.contains(topic))) {
         for partition in 0..*count {
             let next = turn.find(|(_, wants)| wants.contains(topic));
-            if let Some(share) = next.and_then(|(member, _)| partitions.get_mut(member.as_str())) {
-                share.push((topic.clone(), partition));
+            if let Some(assignment) = next.and_then(|(member, _)| partitions.get_mut(member.as_str())) {
+                assignment.push((topic.clone(), partition));
             }
         }
     }
@@ -100,14 +105,14 @@ fn assign_in_turn(topics: &Counts, members: &Members) -> Shares {
 
 /// Splits each topic into ranges, one for each member in the order of the member ids. The first ranges are longer if the partitions do not
 /// divide evenly.
-fn assign_ranges(topics: &Counts, members: &Members) -> Shares {
-    let mut assigned: Shares = members.keys().map(|member| (member.clone(), Vec::new())).collect();
+fn assign_ranges(topics: &Counts, members: &Members) -> Assignments {
+    let mut assigned: Assignments = members.keys().map(|member| (member.clone(), Vec::new())).collect();
     for (topic, partitions) in topics {
         let wanting: Vec<&String> =
             members.iter().filter(|(_, wants)| wants.contains(topic)).map(|(member, _)| member).collect();
         for (member, run) in wanting.iter().zip(runs(*partitions, wanting.len())) {
-            if let Some(share) = assigned.get_mut(*member).filter(|_| !run.is_empty()) {
-                share.push((topic.clone(), run));
+            if let Some(assignment) = assigned.get_mut(*member).filter(|_| !run.is_empty()) {
+                assignment.push((topic.clone(), run));
             }
         }
     }
@@ -127,18 +132,18 @@ fn runs(partitions: i32, members: usize) -> impl Iterator<Item = Vec<i32>> {
 mod tests {
     use super::*;
 
-    fn shares(partitions: i32, members: &[&str]) -> Vec<Vec<i32>> {
+    fn assignments(partitions: i32, members: &[&str]) -> Vec<Vec<i32>> {
         let topics = BTreeMap::from([("t".to_owned(), partitions)]);
         let members = members.iter().map(|id| ((*id).to_owned(), vec!["t".to_owned()])).collect();
         let assigned = assign_ranges(&topics, &members);
-        assigned.into_values().map(|share| share.into_iter().flat_map(|(_, run)| run).collect()).collect()
+        assigned.into_values().map(|assignment| assignment.into_iter().flat_map(|(_, run)| run).collect()).collect()
     }
 
     #[test]
     fn the_first_members_get_the_remaining_partitions() {
-        assert_eq!(shares(7, &["b", "a", "c"]), [vec![0, 1, 2], vec![3, 4], vec![5, 6]]);
-        assert_eq!(shares(2, &["a", "b", "c"]), [vec![0], vec![1], vec![]]);
-        assert_eq!(shares(3, &["a"]), [vec![0, 1, 2]]);
+        assert_eq!(assignments(7, &["b", "a", "c"]), [vec![0, 1, 2], vec![3, 4], vec![5, 6]]);
+        assert_eq!(assignments(2, &["a", "b", "c"]), [vec![0], vec![1], vec![]]);
+        assert_eq!(assignments(3, &["a"]), [vec![0, 1, 2]]);
     }
 
     #[test]
@@ -150,10 +155,10 @@ mod tests {
             ("b".to_owned(), both),
             ("c".to_owned(), vec!["u".to_owned()]),
         ]);
-        let shares = assign_in_turn(&topics, &members);
-        assert_eq!(shares["a"], [("t".to_owned(), vec![0, 2])]);
-        assert_eq!(shares["b"], [("t".to_owned(), vec![1]), ("u".to_owned(), vec![0])]);
-        assert_eq!(shares["c"], [("u".to_owned(), vec![1])]);
+        let assignments = assign_in_turn(&topics, &members);
+        assert_eq!(assignments["a"], [("t".to_owned(), vec![0, 2])]);
+        assert_eq!(assignments["b"], [("t".to_owned(), vec![1]), ("u".to_owned(), vec![0])]);
+        assert_eq!(assignments["c"], [("u".to_owned(), vec![1])]);
         assert!(assign_in_turn(&topics, &BTreeMap::new()).is_empty());
     }
 

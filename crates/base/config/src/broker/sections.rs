@@ -206,7 +206,7 @@ impl Groups {
     }
 }
 
-/// The rules for unknown and shared group names.
+/// The rules for unknown group ids, and for group id collisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupNames {
     /// `yeoul.group.auto.create.enable`.
@@ -214,9 +214,9 @@ pub struct GroupNames {
     /// `yeoul.group.auto.create.allowed`.
     pub created_groups: Vec<String>,
     /// `yeoul.group.sharing` is `allow`.
-    pub allows_sharing: bool,
+    pub allows_collisions: bool,
     /// `yeoul.group.sharing.grace.ms`.
-    pub sharing_grace_ms: i64,
+    pub collision_grace_ms: i64,
 }
 
 impl GroupNames {
@@ -224,8 +224,8 @@ impl GroupNames {
         GroupNames {
             creates_groups: layers.get(YEOUL_GROUP_AUTO_CREATE_ENABLE),
             created_groups: layers.get(YEOUL_GROUP_AUTO_CREATE_ALLOWED),
-            allows_sharing: layers.get(YEOUL_GROUP_SHARING).eq_ignore_ascii_case("allow"),
-            sharing_grace_ms: layers.get(YEOUL_GROUP_SHARING_GRACE_MS),
+            allows_collisions: layers.get(YEOUL_GROUP_SHARING).eq_ignore_ascii_case("allow"),
+            collision_grace_ms: layers.get(YEOUL_GROUP_SHARING_GRACE_MS),
         }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use diagnostics::advice::Advice;
 use diagnostics::{
-    Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Point, Problem, Progress, Sample,
-    Separation, Sharing,
+    Diagnosis, Forecast, Group, GroupIdCollision, GroupPartition, GroupTopic, GroupType, Lag, Point, Problem, Progress,
+    Sample, Separation,
 };
 
 use super::members::{GroupMembers, MembersQuery};
@@ -55,7 +55,8 @@ pub(super) struct GroupDetails {
     /// The number of members that have no partition, because there are more members than partitions.
     pub(super) idle_members: usize,
     /// The coordinator's finding that two applications use the group.
-    pub(super) sharing: Option<Box<Sharing>>,
+    #[serde(rename = "sharing")]
+    pub(super) collision: Option<Box<GroupIdCollision>>,
     /// The steps that give the second application its own group.
     pub(super) separation: Option<Separation>,
     #[serde(skip)]
@@ -134,7 +135,7 @@ pub(super) async fn gather(cx: Context, query: GroupQuery) -> Result<GroupDetail
         diagnosis: sample.diagnosis(&group),
         advice: sample.advice(&group, &cx.connection()),
         idle_members: if sees_all_topics { idle_members(&group) } else { 0 },
-        sharing: group.sharing.clone(),
+        collision: group.collision.clone(),
         separation: group.separation(),
         is_without_consumers: group.is_without_consumers(),
         history: group.lag_history(sample.at_ms),
@@ -198,7 +199,7 @@ pub(super) fn render(cx: &Context, view: &GroupDetails) -> Page {
             }
         }
         (advice::render(cx, view))
-        section #sharing data-live { (super::sharing::render(cx, view)) }
+        section #collision data-live { (super::collision::render(cx, view)) }
         @if !view.is_without_consumers {
             dl.figures #figures data-live { (figures(cx, view)) }
             section #history data-live { h2 { (t!(cx, "Lag in the last 24 hours")) } (chart(cx, view)) }
@@ -222,7 +223,7 @@ fn figures(cx: &Context, view: &GroupDetails) -> Markup {
     let consumed = known(consumed_per_second.map(|rate| t!(cx, "{rate}/s", rate = cx.rate(rate))));
     let produced = produced_per_second.map(|rate| t!(cx, "of {rate} produced a second", rate = cx.rate(rate)));
     // Two programs with equal settings look like two instances, so the console never knows that there is only one.
-    let applications = view.sharing.as_ref().filter(|it| it.is_warning).map(|_| t!(cx, "at least 2 applications"));
+    let applications = view.collision.as_ref().filter(|it| it.is_warning).map(|_| t!(cx, "at least 2 applications"));
     html! {
         (ui::figure(t!(cx, "Lag"), progress::lag(cx, lag), Some(behind), None))
         (ui::figure(t!(cx, "Last hour"), last_hour, Some(progress::forecast(cx, forecast)), None))

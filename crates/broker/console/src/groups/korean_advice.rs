@@ -133,7 +133,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "A skip of messages is in progress. It ends when the member has released the partition.",
         "메시지 건너뛰기가 진행 중입니다. 멤버가 파티션을 반납하면 끝납니다.",
     ),
-    ("held partition", "보류된 파티션"),
+    ("withheld partition", "보류된 파티션"),
     ("The wait lasts at least {time} more.", "적어도 {time} 더 기다려야 합니다."),
     (
         "{group} is stuck at offset {offset} of partition {partition}",
@@ -376,7 +376,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
         "`yeoul.share.order=key`에서는 한 키를 한 번에 멤버 하나만 처리하므로, 멤버를 늘려도 소용이 없습니다.",
     ),
     (
-        "Some members have only held partitions, and are idle. To spread the old partitions, run {count} members.",
+        "Some members have only withheld partitions, and are idle. To spread the old partitions, run {count} members.",
         "일부 멤버는 보류된 파티션만 받아서 쉬고 있습니다. 기존 파티션을 고르게 나누려면 멤버를 {count}개 실행하세요.",
     ),
     ("failing record or crash", "실패하는 레코드 또는 비정상 종료"),
@@ -405,7 +405,7 @@ pub(crate) const TEXTS: &[(&str, &str)] = &[
     ),
     ("deleted offset", "삭제된 오프셋"),
     (
-        "The new partition {new} stays held until this offset advances.",
+        "The new partition {new} stays withheld until this offset advances.",
         "이 오프셋이 진행할 때까지 새 {new}번 파티션은 보류됩니다.",
     ),
     (

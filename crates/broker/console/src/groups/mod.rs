@@ -1,6 +1,7 @@
 //! The list of groups, the pages and actions of a group, and the groups of a topic.
 
 pub(crate) mod advice;
+mod collision;
 mod delete;
 mod group;
 pub(crate) mod korean;
@@ -13,7 +14,6 @@ mod readers;
 mod requests;
 mod reset;
 mod reset_page;
-mod sharing;
 
 use crate::prelude::*;
 

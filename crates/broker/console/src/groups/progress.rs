@@ -82,7 +82,7 @@ pub(crate) fn cells(cx: &Context, progress: &diagnostics::Progress, problem: Opt
     html! {
         (lag_cell(cx, progress.lag, loss))
         (detail_cell(progress.last_hour_ms, |ms| cx.signed_duration(ms)))
-        @if let Some(Problem::SharedGroup { .. }) = problem {
+        @if let Some(Problem::GroupIdCollision { .. }) = problem {
             td.warning { (t!(cx, "two applications share the group")) }
         } @else {
             td class=[loss.unwrap_or(if is_calm { Tone::Quiet } else { Tone::Plain }).class()] { (text) }

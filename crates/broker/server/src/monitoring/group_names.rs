@@ -15,18 +15,18 @@ use crate::security::access::Access;
 /// The report about all groups ends after this many.
 const GROUPS_MAX: usize = 1_000;
 
-/// Reports a group with its members. For the empty id, reports the shared and reserved groups of this coordinator without their members.
+/// Reports a group with its members. For the empty id, reports this coordinator's groups with a collision or a reservation, without their members.
 pub(crate) fn report(broker: &Broker, access: &Access, group_id: &str) -> Result<Vec<NameReport>, ErrorCode> {
     if !group_id.is_empty() {
         return Ok(vec![of_group(broker, access, group_id, true)?]);
     }
     let published = broker.node.published();
-    let shared = broker.coordinators.groups.shared_groups();
+    let collisions = broker.coordinators.groups.collisions();
     let configured = published.image.configs.of_type(metadata::ResourceType::GROUP).map(|group| group.name.as_str());
-    let ids: BTreeSet<&str> = shared.iter().map(|(id, _)| &**id).chain(configured).collect();
+    let ids: BTreeSet<&str> = collisions.iter().map(|(id, _)| &**id).chain(configured).collect();
     let reports = ids.into_iter().filter_map(|id| of_group(broker, access, id, false).ok());
     Ok(reports
-        .filter(|it| it.sharing.is_some() || it.reservation.iter().any(Option::is_some))
+        .filter(|it| it.collision.is_some() || it.reservation.iter().any(Option::is_some))
         .take(GROUPS_MAX)
         .collect())
 }
@@ -41,7 +41,7 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
         let topics: BTreeSet<_> =
             offsets.iter().flat_map(|saved| saved.offsets.iter()).map(|(topic, ..)| topic).collect();
         NameReport {
-            sharing: state.sharing(live, id).cloned(),
+            collision: state.collision(live, id).cloned(),
             members: summary.into_iter().flat_map(|it| it.members).map(|it| of_member(it).member).collect(),
             has_offsets: !topics.is_empty(),
             topics: topics.into_iter().filter(|_| with_members).map(str::to_owned).collect(),
@@ -55,7 +55,7 @@ fn of_group(broker: &Broker, access: &Access, id: &str, with_members: bool) -> R
     let is_visible = |topic: &str| access.allows_operation(Operation::Describe, ResourceType::Topic, topic);
     report.topics.retain(|topic| is_visible(topic));
     report.skips.retain(|skip| is_visible(&skip.topic));
-    report.sharing = report.sharing.map(|sharing| sharing.restricted(is_visible));
+    report.collision = report.collision.map(|collision| collision.restricted(is_visible));
     if access.allows_operation(Operation::DescribeConfigs, ResourceType::Group, id) {
         let resource = ConfigResource { resource_type: metadata::ResourceType::GROUP, name: id.to_owned() };
         let configs = &broker.node.published().image.configs;

@@ -50,7 +50,7 @@ impl LiveGroups {
             let is_rebalancing = !matches!(classic.phase, Phase::Empty | Phase::Stable);
             group.interrupted_rebalance = classic.last_rebalance.clone().filter(|_| is_rebalancing);
             group.last_rebalance.clone_from(&classic.last_rebalance);
-            group.hold = std::mem::take(&mut classic.hold);
+            group.withholding = std::mem::take(&mut classic.withholding);
             let waiting =
                 self.groups.remove(&id).into_iter().flat_map(|old| old.abandon(ErrorCode::RebalanceInProgress));
             waiting.for_each(|(token, reply)| context.reply(token, reply));
@@ -73,7 +73,7 @@ impl LiveGroups {
         let mut classic = self.consumer_groups.get(group_id)?.to_classic(leaving, context)?;
         let old = self.consumer_groups.remove(group_id)?;
         old.delete(context);
-        classic.hold = old.hold;
+        classic.withholding = old.withholding;
         classic.save(context);
         leaving.iter().for_each(|id| classic.remove(id, context));
         classic.start_sessions(context);

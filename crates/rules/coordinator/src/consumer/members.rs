@@ -125,7 +125,7 @@ impl ConsumerGroup {
             return Err(Rejection::no_room());
         }
         if self.saved.members.is_empty() {
-            self.hold.started_ms = context.now.wall_ms;
+            self.withholding.started_ms = context.now.wall_ms;
         }
         let is_new = !self.saved.members.contains_key(&known_id);
         let (assignor, had_regex_topics) = (self.assignor(context.settings), self.resolved_topics(&known).is_some());

@@ -13,7 +13,6 @@ mod classic;
 mod conversion;
 mod describe;
 mod heartbeat;
-mod hold;
 mod index;
 mod members;
 mod memory;
@@ -25,6 +24,7 @@ mod resolution;
 mod session;
 mod target;
 mod validation;
+mod withholding;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,14 +43,14 @@ use self::reconcile::{Assignment, UNASSIGNED};
 use self::record::Member;
 use self::resolution::Resolution;
 use crate::catalog::Catalog;
+use crate::collision::TOPICS_MAX;
 use crate::context::Context;
 use crate::counts::Sign;
-use crate::hold::Hold;
 use crate::kind::AnyGroup;
 use crate::pace::Pace;
 use crate::rejection::check_static_member;
 use crate::sessions::Sessions;
-use crate::sharing::TOPICS_MAX;
+use crate::withholding::Withholding;
 use crate::{GroupSummary, GroupType, Rebalance, Record, Rejection};
 
 /// A heartbeat with this epoch joins the group.
@@ -70,7 +70,7 @@ pub(crate) struct ConsumerGroup {
     /// The version of the catalog for which the stored metadata hash is correct.
     hashed_version: Option<u64>,
     pace: Pace,
-    hold: Hold,
+    withholding: Withholding,
     /// A group epoch whose target assignment is too large for the log.
     oversized_epoch: Option<i32>,
     /// The rebalance of a classic group that a conversion has interrupted. The next group epoch completes it.
@@ -90,7 +90,7 @@ impl ConsumerGroup {
             resolutions: BTreeMap::new(),
             hashed_version: None,
             pace: Pace::new(context),
-            hold: Hold::default(),
+            withholding: Withholding::default(),
             oversized_epoch: None,
             interrupted_rebalance: None,
             state_since_ms: None,
@@ -169,11 +169,11 @@ impl AnyGroup for ConsumerGroup {
     }
 
     fn live_bytes(&self) -> usize {
-        self.hold.bytes()
+        self.withholding.bytes()
     }
 
-    fn hold(&self) -> Option<&Hold> {
-        Some(&self.hold)
+    fn withholding(&self) -> Option<&Withholding> {
+        Some(&self.withholding)
     }
 
     fn size(&self) -> usize {

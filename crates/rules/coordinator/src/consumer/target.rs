@@ -108,7 +108,7 @@ impl ConsumerGroup {
             return context.decision.send(Notice::TooLarge(self.id.clone()));
         }
         records.into_iter().for_each(|record| self.write(record, context));
-        self.hold.withhold(&self.id, withheld, context);
+        self.withholding.withhold(&self.id, withheld, context);
         let value =
             ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp: context.now.wall_ms };
         self.write(ConsumerRecord::AssignmentEpoch(Some(value)), context);

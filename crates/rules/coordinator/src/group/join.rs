@@ -126,7 +126,7 @@ impl Group {
             return joining.refuse(member_id, ErrorCode::InconsistentGroupProtocol, context);
         }
         if self.members.is_empty() {
-            self.hold.started_ms = context.now.wall_ms;
+            self.withholding.started_ms = context.now.wall_ms;
         }
         if member_id.is_empty() { self.join_new(joining, context) } else { self.join_known(joining, context) }
     }

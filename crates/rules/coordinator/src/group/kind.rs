@@ -5,11 +5,11 @@ use protocol::messages::OffsetCommitRequest;
 
 use super::{Group, Phase};
 use crate::catalog::Catalog;
+use crate::collision::TOPICS_MAX;
 use crate::context::Context;
-use crate::hold::{Hold, Holding};
 use crate::kind::AnyGroup;
-use crate::sharing::TOPICS_MAX;
 use crate::subscription::{subscribed_topics, topic_count};
+use crate::withholding::{Reassignable, Withholding};
 use crate::{CommittedOffset, GroupSummary, GroupType, Rebalance, Record};
 
 impl AnyGroup for Group {
@@ -30,7 +30,7 @@ impl AnyGroup for Group {
     }
 
     fn live_bytes(&self) -> usize {
-        self.member_bytes + self.protocol_type().len() + self.hold.bytes()
+        self.member_bytes + self.protocol_type().len() + self.withholding.bytes()
     }
 
     fn size(&self) -> usize {
@@ -87,8 +87,8 @@ impl AnyGroup for Group {
         self.topics().contains(topic)
     }
 
-    fn hold(&self) -> Option<&Hold> {
-        Some(&self.hold)
+    fn withholding(&self) -> Option<&Withholding> {
+        Some(&self.withholding)
     }
 
     /// The time from which the retention of an offset counts, in milliseconds since 1970 (KIP-211). For an empty group, that is the time at

@@ -9,7 +9,6 @@
 //! ```
 
 mod describe;
-mod hold;
 mod join;
 mod join_known;
 mod kind;
@@ -20,6 +19,7 @@ mod rebalance;
 mod session;
 mod stored;
 mod sync;
+mod withholding;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub(crate) use join::{Joining, STRING_BYTES_MAX, join_error};
 pub(crate) use leave::leave_each;
 pub(crate) use member::{AwaitingJoin, Member, Session};
 
-use crate::hold::Hold;
 use crate::subscription::subscribed_topics;
+use crate::withholding::Withholding;
 use crate::{Cause, Rebalance, Record, Timer, context::Context};
 
 /// The protocol type of consumers. The coordinator can parse their metadata.
@@ -103,7 +103,7 @@ pub(crate) struct Group {
     is_initial_rebalance: bool,
     /// Whether a member has joined since the initial delay was last extended.
     has_new_member: bool,
-    pub hold: Hold,
+    pub withholding: Withholding,
     pub last_rebalance: Option<Rebalance>,
     /// The connection of the last commit without a member.
     pub committer: Option<u64>,
@@ -130,7 +130,7 @@ impl Group {
             join_wait: JoinWait::Final,
             is_initial_rebalance: false,
             has_new_member: false,
-            hold: Hold::default(),
+            withholding: Withholding::default(),
             last_rebalance: None,
             committer: None,
         }

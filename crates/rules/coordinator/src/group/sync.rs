@@ -30,9 +30,9 @@ impl Group {
                 }
             },
         }
-        // A group that rebalances often is stable only for moments, which the timer of its hold would miss.
+        // A group that rebalances often is stable only for moments, which the timer of the review would miss.
         if self.phase == Phase::Stable && self.missing_syncs == 0 {
-            crate::hold::review(self, context);
+            crate::withholding::review(self, context);
         }
     }
 

@@ -42,8 +42,8 @@ impl LiveGroups {
         }
         let (response, mut records) = decide_offsets(&request, producer, context);
         let is_reset = producer.is_none() && request.generation_id_or_member_epoch < 0;
-        if let Some(group) = self.holding(&request.group_id) {
-            group.hold_mut().guard_skips(&mut records, is_reset);
+        if let Some(group) = self.reassignable(&request.group_id) {
+            group.withholding_mut().guard_skips(&mut records, is_reset);
         }
         if records.iter().map(Record::offset_bytes_min).sum::<usize>() > context.settings.batch_bytes_max {
             return Reply::OffsetCommit(commit_error(&request, ErrorCode::InvalidCommitOffsetSize));

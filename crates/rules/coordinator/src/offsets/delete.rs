@@ -7,8 +7,8 @@ use protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use super::tombstone;
 use crate::context::Context;
-use crate::hold::Holding;
 use crate::kind::AnyGroup;
+use crate::withholding::Reassignable;
 use crate::{GroupCoordinatorState, LiveGroups, Reply};
 
 impl GroupCoordinatorState {
@@ -33,12 +33,12 @@ impl GroupCoordinatorState {
             self.delete_topic(group_id, topic, is_read, context)
         });
         let topics: Vec<_> = topics.collect();
-        if let Some(hold) = live.holding(group_id).map(Holding::hold_mut) {
+        if let Some(withholding) = live.reassignable(group_id).map(Reassignable::withholding_mut) {
             for OffsetDeleteResponseTopic { name, partitions } in &topics {
                 partitions
                     .iter()
                     .filter(|it| it.error_code == 0)
-                    .for_each(|it| hold.end_skip(name, it.partition_index));
+                    .for_each(|it| withholding.end_skip(name, it.partition_index));
             }
         }
         Reply::OffsetDelete(OffsetDeleteResponse { topics, ..OffsetDeleteResponse::default() })

@@ -4,7 +4,7 @@
 //! of a growth in three ways:
 //! - The broker announces it before it passes the metadata.
 //! - A new coordinator repeats the recent growths, because the previous one may have failed before it wrote the offsets.
-//! - A new coordinator compares the assignments of running groups with their topics, in [`crate::hold`].
+//! - A new coordinator compares the assignments of running groups with their topics, in [`crate::withholding`].
 
 use std::ops::Range;
 
@@ -14,8 +14,8 @@ use protocol::{ErrorCode, Uuid};
 use super::memory::growth;
 use super::own_commit;
 use crate::context::Context;
-use crate::hold::PartitionSet;
 use crate::kind::AnyGroup;
+use crate::withholding::PartitionSet;
 use crate::{CommittedOffset, GroupCoordinatorState, GroupType, LiveGroups, Notice, Reply, SavedGroup};
 
 /// The metadata of the offsets that the coordinator commits here. OffsetFetch omits it, because some clients parse the metadata.
@@ -105,7 +105,7 @@ pub(crate) fn start_at_zero(
 /// Returns the start offsets that have served their purpose in a group that never commits: members have been reading from them for a
 /// while. Such a group would repeat the new partitions after each restart, and a further growth would wait for its commits for ever.
 ///
-/// A partition without a member keeps its offset, however long the group is stopped or the partition is held.
+/// A partition without a member keeps its offset, however long the group is stopped or the partition is withheld.
 pub(super) fn used_starts(saved: &SavedGroup, group: &dyn AnyGroup, context: &Context) -> PartitionSet {
     let mut used = PartitionSet::default();
     let is_start = |offset: &CommittedOffset| offset.offset == 0 && offset.metadata == START_MARK;

@@ -41,10 +41,10 @@ fn assign_pool(partitions: &[Partition], positions: Vec<usize>, members: &[Subsc
     if partitions.is_empty() || positions.is_empty() {
         return;
     }
-    let sharing = positions.len().div_ceil(partitions.len());
-    let places = sharing * partitions.len();
+    let members_per_partition = positions.len().div_ceil(partitions.len());
+    let places = members_per_partition * partitions.len();
     let (quota, mut surplus) = (places / positions.len(), places % positions.len());
-    let mut pool = Pool { partitions, vacancies: vec![sharing; partitions.len()], targets };
+    let mut pool = Pool { partitions, vacancies: vec![members_per_partition; partitions.len()], targets };
     let mut loads: Vec<usize> = positions.iter().map(|at| pool.keep(*at, members[*at].target, quota)).collect();
     for (at, load) in positions.iter().zip(&mut loads) {
         let kept = pool.keep(*at, members[*at].target, surplus.min(1));
@@ -123,10 +123,11 @@ mod tests {
 
     /// Whether the targets share a pool evenly.
     fn is_even(pool: &Partitions, targets: &[&Partitions]) -> bool {
-        let sharing = targets.len().div_ceil(pool.len());
-        let quota = sharing * pool.len() / targets.len();
-        pool.iter().all(|partition| targets.iter().filter(|target| target.contains(partition)).count() == sharing)
-            && targets.iter().all(|target| (quota..=quota + 1).contains(&target.intersection(pool).count()))
+        let members_per_partition = targets.len().div_ceil(pool.len());
+        let quota = members_per_partition * pool.len() / targets.len();
+        pool.iter().all(|partition| {
+            targets.iter().filter(|target| target.contains(partition)).count() == members_per_partition
+        }) && targets.iter().all(|target| (quota..=quota + 1).contains(&target.intersection(pool).count()))
     }
 
     fn any_targets() -> impl Strategy<Value = Vec<Partitions>> {

@@ -34,12 +34,12 @@ pub use state_change::{StateAction, StateChange, TopicChange};
 
 use self::state_change::Attempts;
 use crate::catalog::Catalog;
+use crate::collision::TOPICS_MAX;
 use crate::context::Context;
 use crate::counts::{Counts, Sign};
 use crate::kind::AnyGroup;
 use crate::pace::Pace;
 use crate::sessions::Sessions;
-use crate::sharing::TOPICS_MAX;
 use crate::{GroupSummary, GroupType, LiveGroups, Rebalance, Record, Rejection};
 
 /// A share group in the memory of its coordinator.

@@ -40,8 +40,8 @@ impl Case<'_> {
             }
             Diagnosis::OtherApplication { .. } => self.second_application(),
             Diagnosis::Unassigned { topic } => self.unread_topic(topic),
-            Diagnosis::Held { topic, partition, waits_for_partition, until_ms } => {
-                self.held(topic, *partition, *waits_for_partition, *until_ms)
+            Diagnosis::Withheld { topic, partition, waits_for_partition, until_ms } => {
+                self.withheld(topic, *partition, *waits_for_partition, *until_ms)
             }
             Diagnosis::FailingRecord { topic, partition, offset, dropouts, since_ms } => {
                 self.crashes((topic, *partition, *offset), *dropouts, *since_ms)
@@ -221,7 +221,7 @@ impl Case<'_> {
         .then(delete.run(self.on_group("--delete-offsets").option(self.topic_flag(), read)))
     }
 
-    fn held(self, read: &Arc<str>, partition: i32, waits_for: Option<i32>, until_ms: Option<i64>) -> Advice {
+    fn withheld(self, read: &Arc<str>, partition: i32, waits_for: Option<i32>, until_ms: Option<i64>) -> Advice {
         let headline = say!(
             "{group} may not read partition {partition} of {topic} yet",
             group = self.name(),
@@ -237,19 +237,19 @@ impl Case<'_> {
         };
         let end = until_ms.filter(|ms| *ms > self.sample.at_ms);
         Advice::new(headline)
-            .summary(say!("held partition"), "wait")
+            .summary(say!("withheld partition"), "wait")
             .because(cause)
             .because(end.map(|ms| say!("The wait lasts at least {time} more.", time = self.until(ms))))
             .then_all(self.idle_members(read).filter(|_| waits_for.is_some()).map(Into::into))
     }
 
-    /// An assignor that does not know the hold can give a member only held partitions.
+    /// An assignor that does not know which partitions are withheld can give a member only these.
     fn idle_members(self, read: &Arc<str>) -> Option<Sentence> {
         let busy: BTreeSet<_> = self.group.partitions().filter_map(|(_, read)| read.member).collect();
         let (members, partitions) = (self.group.members.len(), self.sample.topic(read)?.partitions.len());
         (self.has_plain_consumers() && busy.len() < members && members < partitions).then(|| {
             say!(
-                "Some members have only held partitions, and are idle. To spread the old partitions, run {count} members.",
+                "Some members have only withheld partitions, and are idle. To spread the old partitions, run {count} members.",
                 count = count(partitions)
             )
         })
@@ -309,13 +309,17 @@ impl Case<'_> {
             "The offset in partition {partition} does not advance. Either the consumer hangs, or it has jumped to the end, and commits only after the next message.",
             partition = number(partition)
         );
-        let mut held = self.group.obstacles.iter().flat_map(|obstacles| &obstacles.held);
-        let child = held.find(|held| held.topic == *read && held.parent.is_some_and(|(parent, _)| parent == partition));
+        let mut withheld = self.group.obstacles.iter().flat_map(|obstacles| &obstacles.withheld);
+        let child = withheld
+            .find(|withheld| withheld.topic == *read && withheld.parent.is_some_and(|(parent, _)| parent == partition));
         Advice::new(headline)
             .summary(say!("deleted offset"), "stop the members, and reset the offset")
             .because(cause)
-            .because(child.map(|held| {
-                say!("The new partition {new} stays held until this offset advances.", new = number(held.partition))
+            .because(child.map(|withheld| {
+                say!(
+                    "The new partition {new} stays withheld until this offset advances.",
+                    new = number(withheld.partition)
+                )
             }))
     }
 

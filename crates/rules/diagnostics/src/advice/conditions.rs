@@ -1,4 +1,4 @@
-//! The advice for groups without a diagnosis, for invalid offsets, for shared groups, and for the loss of messages.
+//! The advice for groups without a diagnosis, for invalid offsets, for group id collisions, and for the loss of messages.
 
 use std::sync::Arc;
 
@@ -144,7 +144,7 @@ impl Case<'_> {
                     .then_all(limit.map(|(setting, limit)| self.gain_time(topic, setting, limit)))
             }
             Problem::LostMessages { topic, messages, .. } => self.with_loss(advice, topic, *messages),
-            Problem::SharedGroup { .. } if !matches!(diagnosis, Some(Diagnosis::OtherApplication { .. })) => {
+            Problem::GroupIdCollision { .. } if !matches!(diagnosis, Some(Diagnosis::OtherApplication { .. })) => {
                 let shared = self.second_application();
                 if advice.cause.is_none() {
                     return shared;
@@ -179,11 +179,11 @@ impl Case<'_> {
     pub(super) fn second_application(self) -> Advice {
         let advice = Advice::new(say!("Two applications share group {group}", group = self.name()))
             .summary(say!("second application"), "give each application its own group");
-        let Some((sharing, separation)) = self.group.sharing.as_ref().zip(self.group.separation()) else {
+        let Some((collision, separation)) = self.group.collision.as_ref().zip(self.group.separation()) else {
             return advice;
         };
-        let advice = if sharing.is_warning { advice } else { self.foreign_assignment() };
-        let (first, second) = (|| name(sharing.first.label()), || name(sharing.second.label()));
+        let advice = if collision.is_warning { advice } else { self.foreign_assignment() };
+        let (first, second) = (|| name(collision.first.label()), || name(collision.second.label()));
         let command =
             |words: Vec<String>| words.iter().fold(self.command("consumer-groups"), |command, word| command.flag(word));
         let copy = say!("Stop {second}, and copy the offsets to a new group:", second = second());

@@ -62,7 +62,7 @@ impl Sample {
                 lost_messages(group, topic, *messages, self.time(*since_ms)).then(prevent_loss(*is_abandoned))
             }
             Problem::SingleCopy { topics, topic } => self.single_copy(*topics, topic, connection),
-            Problem::SharedGroup { group, first, second } => shared_group(group, first, second),
+            Problem::GroupIdCollision { group, first, second } => group_id_collision(group, first, second),
         }
     }
 
@@ -248,7 +248,7 @@ fn lost_messages(group: &str, topic: &str, messages: u64, since: Option<Value>) 
     })
 }
 
-fn shared_group(group: &str, first: &str, second: &str) -> Advice {
+fn group_id_collision(group: &str, first: &str, second: &str) -> Advice {
     Advice::new(say!("Two applications share group {group}", group = name(group))).because(say!(
         "{first} and {second} each get a part of the messages. Give each its own `group.id`.",
         first = name(first),

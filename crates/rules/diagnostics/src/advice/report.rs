@@ -6,7 +6,9 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Case, Step, printable};
-use crate::{Diagnosis, Group, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason, Sample, Sharing, Trend};
+use crate::{
+    Diagnosis, Group, GroupIdCollision, GroupPartition, GroupTopic, GroupType, Lag, Problem, Reason, Sample, Trend,
+};
 
 /// A list ends before its ids and entries exceed this size. It holds more than 10,000 groups with usual ids.
 const LIST_BYTES_MAX: usize = 8 << 20;
@@ -186,7 +188,7 @@ impl Case<'_> {
                 .evidence
                 .iter()
                 .map(ToString::to_string)
-                .chain(group.sharing.as_deref().map(sides).into_iter().flatten())
+                .chain(group.collision.as_deref().map(sides).into_iter().flatten())
                 .collect(),
             steps: advice.steps.iter().map(step).collect(),
             partitions: Vec::new(),
@@ -195,9 +197,9 @@ impl Case<'_> {
 }
 
 /// The console shows these facts as a table.
-fn sides(sharing: &Sharing) -> [String; 3] {
-    let doubt = if sharing.is_warning { "" } else { " They can still belong to a single application." };
-    [format!("{}{doubt}", sharing.evidence), format!("  {}", sharing.first), format!("  {}", sharing.second)]
+fn sides(collision: &GroupIdCollision) -> [String; 3] {
+    let doubt = if collision.is_warning { "" } else { " They can still belong to a single application." };
+    [format!("{}{doubt}", collision.evidence), format!("  {}", collision.first), format!("  {}", collision.second)]
 }
 
 pub(super) fn step(step: &Step) -> ReportedStep {

@@ -4,8 +4,8 @@ mod obstacles;
 
 use crate::capacity::{HEADROOM, capacity};
 use crate::{
-    Client, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Lookup, Member, Reason, Sample,
-    SharingKind, Trend,
+    Client, CollisionKind, Diagnosis, Forecast, Group, GroupPartition, GroupTopic, GroupType, Lag, Lookup, Member,
+    Reason, Sample, Trend,
 };
 
 /// Kafka's states of a group whose members wait for an assignment.
@@ -35,9 +35,9 @@ impl Sample {
         if (!is_at_risk && !group.progress.lag.is_behind()) || &*group.state == "NotReady" {
             return None;
         }
-        // A held partition waits for another partition, and the last message of a partition may be processed already.
+        // A withheld partition waits for another partition, and the last message of a partition may be processed already.
         let rank = |(topic, read): &(&GroupTopic, &GroupPartition)| {
-            let matters = read.lag.is_behind() && group.hold_of(topic, read).is_none();
+            let matters = read.lag.is_behind() && group.find_withheld(topic, read).is_none();
             (matters, matters && !read.is_at_last_message(), read.lag.ms())
         };
         let (topic, worst) = group.partitions().max_by_key(rank)?;
@@ -47,7 +47,7 @@ impl Sample {
         }
         // A group whose members crash is often empty or rebalancing, so its dropouts come first.
         let obstacle = behind.dropouts().or_else(|| behind.no_members()).or_else(|| behind.open_transaction());
-        let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.held());
+        let obstacle = obstacle.or_else(|| behind.rebalancing()).or_else(|| behind.withheld());
         // A member that waits for the broker can commit so rarely that it looks stalled.
         let obstacle = obstacle.or_else(|| behind.rewind()).or_else(|| behind.delayed_fetches());
         obstacle.or_else(|| behind.standstill()).or_else(|| behind.slowness())
@@ -133,9 +133,9 @@ impl Behind<'_> {
         {
             return None;
         }
-        // The messages of held partitions are not the fault of the members, and the topic has only just grown.
-        if let Some(held) = topic.partitions.iter().find_map(|read| Behind { worst: read, ..self }.held()) {
-            return Some(held);
+        // The messages of withheld partitions are not the fault of the members, and the topic has only just grown.
+        if let Some(withheld) = topic.partitions.iter().find_map(|read| Behind { worst: read, ..self }.withheld()) {
+            return Some(withheld);
         }
         // Without its rate, the partition may still turn out to be stalled. Without the rate of another partition, its member seems slower.
         let lacks_rate = |read: &GroupPartition| read.messages_behind.is_some() && read.consumed_per_second.is_none();
@@ -255,11 +255,11 @@ impl Group {
 
     /// Whether a member has partitions of a topic to which it does not subscribe.
     fn has_foreign_assignment(&self) -> bool {
-        self.sharing.as_ref().is_some_and(|found| found.kind == SharingKind::ForeignAssignment)
+        self.collision.as_ref().is_some_and(|found| found.kind == CollisionKind::ForeignAssignment)
     }
 
     fn other_application(&self) -> Option<Diagnosis> {
-        let found = self.sharing.as_ref().filter(|found| found.is_warning || self.has_foreign_assignment())?;
+        let found = self.collision.as_ref().filter(|found| found.is_warning || self.has_foreign_assignment())?;
         let [main_application, application] = [&found.first, &found.second].map(|side| side.label().to_owned());
         Some(Diagnosis::OtherApplication { application, main_application })
     }

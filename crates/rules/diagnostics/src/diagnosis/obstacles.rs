@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use super::Behind;
 use crate::topic::distance;
-use crate::{Diagnosis, Group, GroupPartition, GroupTopic, HeldPartition, Lookup, MINUTE_MS, RewoundPartition, Trend};
+use crate::{
+    Diagnosis, Group, GroupPartition, GroupTopic, Lookup, MINUTE_MS, RewoundPartition, Trend, WithheldPartition,
+};
 
 /// Two dropouts can be a deployment and its rollback.
 const DROPOUTS_MIN: usize = 3;
@@ -56,10 +58,10 @@ impl Behind<'_> {
         })
     }
 
-    pub(super) fn held(self) -> Option<Diagnosis> {
-        let HeldPartition { topic, partition, parent } = self.group.hold_of(self.topic, self.worst)?.clone();
+    pub(super) fn withheld(self) -> Option<Diagnosis> {
+        let WithheldPartition { topic, partition, parent } = self.group.find_withheld(self.topic, self.worst)?.clone();
         let (waits_for_partition, until_ms) = parent.unzip();
-        Some(Diagnosis::Held { topic, partition, waits_for_partition, until_ms })
+        Some(Diagnosis::Withheld { topic, partition, waits_for_partition, until_ms })
     }
 
     /// A rewound group that stands still, or keeps falling behind, has a further cause.
@@ -119,8 +121,9 @@ impl Behind<'_> {
 }
 
 impl Group {
-    pub(super) fn hold_of(&self, topic: &GroupTopic, read: &GroupPartition) -> Option<&HeldPartition> {
-        let held = &self.obstacles.as_ref()?.held;
-        held.get(held.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic.topic, read.partition))).ok()?)
+    pub(super) fn find_withheld(&self, topic: &GroupTopic, read: &GroupPartition) -> Option<&WithheldPartition> {
+        let withheld = &self.obstacles.as_ref()?.withheld;
+        withheld
+            .get(withheld.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic.topic, read.partition))).ok()?)
     }
 }

@@ -107,7 +107,7 @@ fn draft_group(
     sample: &Sample,
     before: Option<&Group>,
 ) -> Group {
-    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, sharing, obstacles, .. } =
+    let GroupReading { id, group_type, state, state_since_ms, protocol_type, members, collision, obstacles, .. } =
         reading;
     let at = Observation { now_ms: sample.at_ms, is_deserted: members.is_empty() && !protocol_type.is_empty() };
     let by_topic = || claims.chunk_by(|a, b| a.topic_index == b.topic_index);
@@ -132,7 +132,7 @@ fn draft_group(
         progress,
         topics,
         members,
-        sharing,
+        collision,
         obstacles,
     }
 }

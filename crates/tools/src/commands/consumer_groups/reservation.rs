@@ -9,8 +9,8 @@ use coordinator::Reservation;
 use diagnostics::{Member, NameReport};
 use serde_json::json;
 
+use super::collision::{self, printable};
 use super::flags::{self, General, ResetFlags, usage};
-use super::sharing::{self, printable};
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::table::Output;
 
@@ -122,7 +122,7 @@ pub async fn run(
 ) -> Result<(), Failure> {
     // This request also waits until the coordinator has loaded the group.
     cluster.group_offsets(&change.group).await?;
-    let Some(group) = sharing::report_of(cluster, &change.group).await? else {
+    let Some(group) = collision::report_of(cluster, &change.group).await? else {
         return Err(Failure::failed("Only Yeoul has reservations. On Apache Kafka, protect the group with ACLs."));
     };
     change.check(&group, &general.broker_flags()).map_err(Failure::Failed)?;
@@ -164,10 +164,10 @@ impl Change {
 
     /// Returns the reason why the change must not happen.
     fn check(&self, group: &NameReport, broker_flags: &str) -> Result<(), String> {
-        let (id, current, wanted) = (printable(&self.group), sharing::reservation_of(group), self.wanted());
+        let (id, current, wanted) = (printable(&self.group), collision::reservation_of(group), self.wanted());
         if let Some(current) = current.filter(|current| wanted.is_some_and(|wanted| wanted.owner != current.owner)) {
             let release = format!("yeoul consumer-groups{broker_flags} --release --group={}", shell_word(&self.group));
-            let conditions = sharing::conditions(current);
+            let conditions = collision::conditions(current);
             return Err(format!("Group {id} is reserved for {conditions}\nIts owner can end that with: {release}"));
         }
         // The list is empty if the user may not read the settings.
@@ -201,7 +201,7 @@ impl Change {
         let heading = (!rejected.is_empty()).then(|| "The reservation rejects these members:".to_owned());
         let members = rejected.iter().map(|(member, reason)| format!("  {}: {reason}", member_text(member)));
         let result = match self.wanted().filter(|_| !self.is_release) {
-            Some(wanted) => format!("Group {id} {verb} reserved for {}", sharing::conditions(wanted)),
+            Some(wanted) => format!("Group {id} {verb} reserved for {}", collision::conditions(wanted)),
             None => format!("Group {id} {verb} open to all clients."),
         };
         let next =

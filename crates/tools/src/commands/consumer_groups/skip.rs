@@ -20,7 +20,7 @@ use self::copy::SaveTopic;
 use self::range::{Extent, Log, Range, name};
 use super::flags::{self, General, reject, usage};
 use super::reset::TopicChoice;
-use super::{ConsumerGroupsArgs, new_offsets, sharing};
+use super::{ConsumerGroupsArgs, collision, new_offsets};
 use crate::terminal::failure::{Failure, say};
 use crate::terminal::progress::{Work, waiting};
 use crate::terminal::table::Table;
@@ -245,7 +245,7 @@ async fn logs(cluster: &mut Cluster, partitions: &BTreeSet<TopicPartition>) -> R
 }
 
 async fn recent_skips(cluster: &mut Cluster, group_id: &str) -> Result<Vec<diagnostics::Skip>, ClientError> {
-    Ok(sharing::report_of(cluster, group_id).await?.map(|report| report.skips).unwrap_or_default())
+    Ok(collision::report_of(cluster, group_id).await?.map(|report| report.skips).unwrap_or_default())
 }
 
 /// Explains why the coordinator does not move a group.

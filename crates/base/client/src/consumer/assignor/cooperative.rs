@@ -3,25 +3,25 @@
 use std::collections::BTreeMap;
 
 use super::sticky::Claims;
-use super::{PreviousAssignment, Shares, TopicPartition};
+use super::{Assignments, PreviousAssignment, TopicPartition};
 
 /// Removes partitions that another member may still read. This assignment makes the owner revoke them and rejoin; the next one gives them
 /// to the new owner.
-pub(super) fn withhold(shares: Shares, previous: &BTreeMap<String, PreviousAssignment>) -> Shares {
+pub(super) fn withhold(assignments: Assignments, previous: &BTreeMap<String, PreviousAssignment>) -> Assignments {
     let claims = Claims::of(previous);
     let is_free = |member: &str, tp: &TopicPartition| claims.others(tp, member) == 0 || claims.is_last(tp, member);
-    let kept = |member: &str, share: Vec<(String, Vec<i32>)>| {
-        let topics = share.into_iter().map(|(topic, mut partitions)| {
+    let kept = |member: &str, assignment: Vec<(String, Vec<i32>)>| {
+        let topics = assignment.into_iter().map(|(topic, mut partitions)| {
             partitions.retain(|partition| is_free(member, &(topic.clone(), *partition)));
             (topic, partitions)
         });
         topics.filter(|(_, partitions)| !partitions.is_empty()).collect()
     };
-    shares
+    assignments
         .into_iter()
-        .map(|(member, share)| {
-            let share = kept(&member, share);
-            (member, share)
+        .map(|(member, assignment)| {
+            let assignment = kept(&member, assignment);
+            (member, assignment)
         })
         .collect()
 }
@@ -49,15 +49,17 @@ mod tests {
     ) -> BTreeMap<String, Vec<i32>> {
         let members: Members = members.iter().map(|id| ((*id).to_owned(), vec!["t".to_owned()])).collect();
         let topics = BTreeMap::from([("t".to_owned(), partitions)]);
-        let shares = Assignor::CooperativeSticky.assign(&topics, &members, previous);
-        let flat = |share: Vec<(String, Vec<i32>)>| share.into_iter().flat_map(|(_, run)| run).collect();
-        shares.into_iter().map(|(member, share)| (member, flat(share))).collect()
+        let assignments = Assignor::CooperativeSticky.assign(&topics, &members, previous);
+        let flat = |assignment: Vec<(String, Vec<i32>)>| assignment.into_iter().flat_map(|(_, run)| run).collect();
+        assignments.into_iter().map(|(member, assignment)| (member, flat(assignment))).collect()
     }
 
     /// The previous assignment that the members report in the next rebalance.
-    fn reported(shares: &BTreeMap<String, Vec<i32>>, generation: i32) -> BTreeMap<String, PreviousAssignment> {
-        let all: Vec<(&str, i32, &[i32])> =
-            shares.iter().map(|(member, share)| (member.as_str(), generation, share.as_slice())).collect();
+    fn reported(assignments: &BTreeMap<String, Vec<i32>>, generation: i32) -> BTreeMap<String, PreviousAssignment> {
+        let all: Vec<(&str, i32, &[i32])> = assignments
+            .iter()
+            .map(|(member, assignment)| (member.as_str(), generation, assignment.as_slice()))
+            .collect();
         previous(&all)
     }
 
@@ -66,27 +68,27 @@ mod tests {
         let first = assign(5, &["a", "b"], &previous(&[("a", 1, &[0, 1, 2, 3, 4]), ("b", -1, &[])]));
         assert_eq!((first["a"].len(), first["b"].len()), (3, 0));
         let second = assign(5, &["a", "b"], &reported(&first, 2));
-        assert_eq!(second["a"], first["a"], "a member with no more than its share keeps it");
+        assert_eq!(second["a"], first["a"], "a member with no more than its quota keeps its partitions");
         assert_eq!(second["b"].len(), 2);
     }
 
     #[test]
     fn partitions_without_an_owner_are_assigned_immediately() {
-        let shares = assign(4, &["a", "b"], &previous(&[("a", 3, &[0, 1]), ("b", -1, &[])]));
-        assert_eq!((shares["a"].as_slice(), shares["b"].as_slice()), (&[0, 1][..], &[2, 3][..]));
+        let assignments = assign(4, &["a", "b"], &previous(&[("a", 3, &[0, 1]), ("b", -1, &[])]));
+        assert_eq!((assignments["a"].as_slice(), assignments["b"].as_slice()), (&[0, 1][..], &[2, 3][..]));
     }
 
     #[test]
     fn a_claim_from_an_old_generation_is_ignored() {
-        let shares = assign(2, &["a", "b"], &previous(&[("a", 2, &[0, 1]), ("b", 1, &[0])]));
-        assert_eq!(shares["a"].len(), 1);
-        assert!(shares["b"].is_empty(), "{shares:?}");
+        let assignments = assign(2, &["a", "b"], &previous(&[("a", 2, &[0, 1]), ("b", 1, &[0])]));
+        assert_eq!(assignments["a"].len(), 1);
+        assert!(assignments["b"].is_empty(), "{assignments:?}");
     }
 
     #[test]
     fn a_partition_that_two_members_claim_in_one_generation_is_revoked_from_both() {
-        let shares = assign(1, &["a", "b"], &previous(&[("a", 2, &[0]), ("b", 2, &[0])]));
-        assert!(shares.values().all(Vec::is_empty), "{shares:?}");
+        let assignments = assign(1, &["a", "b"], &previous(&[("a", 2, &[0]), ("b", 2, &[0])]));
+        assert!(assignments.values().all(Vec::is_empty), "{assignments:?}");
     }
 
     /// A deterministic pseudorandom number generator.
@@ -103,33 +105,36 @@ mod tests {
     fn random_membership_changes_never_share_a_partition_and_are_balanced_after_two_rebalances() {
         let mut random = Random(7);
         let names: Vec<String> = (0..6).map(|number| format!("m{number}")).collect();
-        let mut shares = BTreeMap::new();
+        let mut assignments = BTreeMap::new();
         for generation in 0..400 {
             let count = i32::try_from(random.below(12)).unwrap();
             let mut members: Vec<&str> = names.iter().filter(|_| random.below(2) == 0).map(String::as_str).collect();
             if members.is_empty() {
                 members.push("m0");
             }
-            shares.retain(|member: &String, _: &mut Vec<i32>| members.contains(&member.as_str()));
-            let before = shares.clone();
-            shares = assign(count, &members, &reported(&before, 2 * generation));
-            for (member, partition) in shares.iter().flat_map(|(it, share)| share.iter().map(move |p| (it, p))) {
-                let owner = before.iter().find(|(_, share)| share.contains(partition)).map(|(owner, _)| owner);
+            assignments.retain(|member: &String, _: &mut Vec<i32>| members.contains(&member.as_str()));
+            let before = assignments.clone();
+            assignments = assign(count, &members, &reported(&before, 2 * generation));
+            for (member, partition) in
+                assignments.iter().flat_map(|(it, assignment)| assignment.iter().map(move |p| (it, p)))
+            {
+                let owner =
+                    before.iter().find(|(_, assignment)| assignment.contains(partition)).map(|(owner, _)| owner);
                 assert!(owner.is_none_or(|owner| owner == member), "{partition} of {owner:?} went to {member}");
             }
-            let kept = shares.clone();
-            shares = assign(count, &members, &reported(&kept, 2 * generation + 1));
-            for (member, share) in &kept {
+            let kept = assignments.clone();
+            assignments = assign(count, &members, &reported(&kept, 2 * generation + 1));
+            for (member, assignment) in &kept {
                 assert!(
-                    share.iter().all(|it| shares[member].contains(it)),
+                    assignment.iter().all(|it| assignments[member].contains(it)),
                     "{member} lost a partition in the second rebalance"
                 );
             }
-            let mut all: Vec<i32> = shares.values().flatten().copied().collect();
+            let mut all: Vec<i32> = assignments.values().flatten().copied().collect();
             all.sort_unstable();
             assert_eq!(all, (0..count).collect::<Vec<_>>(), "each partition has one owner");
-            let sizes = || shares.values().map(Vec::len);
-            assert!(sizes().max() <= sizes().min().map(|least| least + 1), "{shares:?}");
+            let sizes = || assignments.values().map(Vec::len);
+            assert!(sizes().max() <= sizes().min().map(|least| least + 1), "{assignments:?}");
         }
     }
 }

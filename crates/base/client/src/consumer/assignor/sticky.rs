@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use protocol::{DecodeError, EncodeError, Reader, Writer};
 
-use super::{Counts, Members, Shares, TopicPartition, by_topic};
+use super::{Assignments, Counts, Members, TopicPartition, by_topic};
 
 /// The partitions that a member had, and the group generation in which it got them. The member reports this in the `user_data` of its
 /// subscription.
@@ -50,7 +50,11 @@ impl PreviousAssignment {
 }
 
 /// Computes the assignment from the previous assignments of the members.
-pub fn assign_sticky(topics: &Counts, members: &Members, previous: &BTreeMap<String, PreviousAssignment>) -> Shares {
+pub fn assign_sticky(
+    topics: &Counts,
+    members: &Members,
+    previous: &BTreeMap<String, PreviousAssignment>,
+) -> Assignments {
     let mut table = Table::new(members, kept(topics, members, previous));
     for (topic, count) in topics {
         for partition in 0..*count {
@@ -58,7 +62,7 @@ pub fn assign_sticky(topics: &Counts, members: &Members, previous: &BTreeMap<Str
         }
     }
     table.level();
-    table.shares()
+    table.assignments()
 }
 
 /// Returns the partitions that keep their owner: the last member that had the partition, if only one claims it and it still subscribes to
@@ -177,7 +181,7 @@ impl<'a> Table<'a> {
         }
     }
 
-    fn shares(self) -> Shares {
+    fn assignments(self) -> Assignments {
         let mut partitions: BTreeMap<String, Vec<TopicPartition>> =
             self.members.keys().map(|member| (member.clone(), Vec::new())).collect();
         for (tp, owner) in self.owners {
@@ -215,24 +219,25 @@ mod tests {
     fn a_new_member_gets_only_enough_partitions_to_balance_the_group() {
         let before = previous(&[("a", 1, &[tp("t", 0), tp("t", 1), tp("t", 4)]), ("b", 1, &[tp("t", 2), tp("t", 3)])]);
         let members = members(&[("a", &["t"]), ("b", &["t"]), ("c", &["t"])]);
-        let shares = assign_sticky(&counts(&[("t", 5)]), &members, &before);
-        let lens: Vec<usize> = shares.values().map(|share| share.iter().map(|(_, run)| run.len()).sum()).collect();
+        let assignments = assign_sticky(&counts(&[("t", 5)]), &members, &before);
+        let lens: Vec<usize> =
+            assignments.values().map(|assignment| assignment.iter().map(|(_, run)| run.len()).sum()).collect();
         assert_eq!(lens, [2, 2, 1]);
         assert_eq!(
-            shares["b"],
+            assignments["b"],
             [("t".to_owned(), vec![2, 3])],
-            "a member with no more than its share keeps its partitions"
+            "a member with no more than its quota keeps its partitions"
         );
-        assert!(shares["a"][0].1.iter().all(|partition| [0, 1, 4].contains(partition)));
+        assert!(assignments["a"][0].1.iter().all(|partition| [0, 1, 4].contains(partition)));
     }
 
     #[test]
     fn unassigned_partitions_go_to_the_member_with_fewer_partitions() {
         let before = previous(&[("a", 3, &[tp("t", 0), tp("t", 1)])]);
         let members = members(&[("a", &["t"]), ("b", &["t"])]);
-        let shares = assign_sticky(&counts(&[("t", 4)]), &members, &before);
-        assert_eq!(shares["a"], [("t".to_owned(), vec![0, 1])]);
-        assert_eq!(shares["b"], [("t".to_owned(), vec![2, 3])]);
+        let assignments = assign_sticky(&counts(&[("t", 4)]), &members, &before);
+        assert_eq!(assignments["a"], [("t".to_owned(), vec![0, 1])]);
+        assert_eq!(assignments["b"], [("t".to_owned(), vec![2, 3])]);
     }
 
     #[test]
@@ -240,9 +245,9 @@ mod tests {
         let before =
             previous(&[("a", 1, &[tp("t", 0), tp("gone", 0), tp("t", 9)]), ("b", 2, &[tp("t", 0), tp("u", 0)])]);
         let members = members(&[("a", &["t", "u"]), ("b", &["t"])]);
-        let shares = assign_sticky(&counts(&[("t", 1), ("u", 1)]), &members, &before);
-        assert_eq!(shares["b"], [("t".to_owned(), vec![0])]);
-        assert_eq!(shares["a"], [("u".to_owned(), vec![0])]);
+        let assignments = assign_sticky(&counts(&[("t", 1), ("u", 1)]), &members, &before);
+        assert_eq!(assignments["b"], [("t".to_owned(), vec![0])]);
+        assert_eq!(assignments["a"], [("u".to_owned(), vec![0])]);
     }
 
     #[test]

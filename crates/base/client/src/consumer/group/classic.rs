@@ -252,8 +252,8 @@ fn assign_partitions(
         previous.extend(subscription.map(|subscription| (member.member_id.clone(), subscription)));
         members.insert(member.member_id.clone(), topics);
     }
-    let shares = assignor.assign(topics, &members, &previous);
-    Ok(shares.into_iter().map(|(member_id, share)| assignment(member_id, share)).collect::<Result<_, _>>()?)
+    let assignments = assignor.assign(topics, &members, &previous);
+    Ok(assignments.into_iter().map(|(member_id, topics)| assignment(member_id, topics)).collect::<Result<_, _>>()?)
 }
 
 impl Member for ClassicMember {
@@ -294,7 +294,7 @@ impl Member for ClassicMember {
                 self.stage = Stage::Leading(joined);
                 Ok(BackgroundStep::CountPartitions(wanted))
             }
-            Stage::Joined(joined, shares) => Ok(self.sync(&joined, shares, view)),
+            Stage::Joined(joined, assignments) => Ok(self.sync(&joined, assignments, view)),
             other => {
                 self.stage = other;
                 Ok(BackgroundStep::Wait(Some(self.heartbeat_due)))
@@ -337,8 +337,8 @@ impl Member for ClassicMember {
     fn set_partition_counts(&mut self, counts: &Counts) -> Result<(), ClientError> {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Outside) {
             Stage::Leading(joined) => {
-                let shares = assign_partitions(&joined, counts)?;
-                Stage::Joined(joined, shares)
+                let assignments = assign_partitions(&joined, counts)?;
+                Stage::Joined(joined, assignments)
             }
             other => other,
         };

@@ -80,10 +80,10 @@ pub(super) fn decode_subscription(
 /// Encodes the assignment of a member.
 pub(super) fn assignment(
     member_id: String,
-    share: Vec<(String, Vec<i32>)>,
+    topics: Vec<(String, Vec<i32>)>,
 ) -> Result<SyncGroupRequestAssignment, EncodeError> {
     let assigned_partitions =
-        share.into_iter().map(|(topic, partitions)| AssignedPartitions { topic, partitions }).collect();
+        topics.into_iter().map(|(topic, partitions)| AssignedPartitions { topic, partitions }).collect();
     let assignment = ConsumerProtocolAssignment { assigned_partitions, user_data: None };
     Ok(SyncGroupRequestAssignment { member_id, assignment: versioned(&assignment, ASSIGNMENT_VERSION)? })
 }
@@ -175,8 +175,8 @@ mod tests {
 
     #[test]
     fn an_assignment_survives_encoding_and_no_bytes_mean_no_partitions() {
-        let share = vec![("t".to_owned(), vec![0, 2])];
-        let subscription = assignment("m".to_owned(), share).unwrap();
+        let topics = vec![("t".to_owned(), vec![0, 2])];
+        let subscription = assignment("m".to_owned(), topics).unwrap();
         assert_eq!(assigned_partitions(&subscription.assignment).unwrap(), [("t".to_owned(), 0), ("t".to_owned(), 2)]);
         assert_eq!(assigned_partitions(&Bytes::new()).unwrap(), []);
         assert!(assigned_partitions(&Bytes::from_static(b"\0")).is_err());

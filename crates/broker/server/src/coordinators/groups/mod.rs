@@ -26,7 +26,7 @@ use bytes::Bytes;
 use config::BrokerConfig;
 use coordinator::transactions::Producer;
 use coordinator::{GroupCoordinatorState, Growth, Record, Rejection, Reply, Request, Resized, Settings, ShareRequest};
-use diagnostics::Sharing;
+use diagnostics::GroupIdCollision;
 use futures::FutureExt;
 use metadata::{Delta, Image};
 use protocol::compression::Compression;
@@ -79,10 +79,10 @@ impl Groups {
     }
 
     /// Returns the groups of this broker that two applications use, or may use.
-    pub(crate) fn shared_groups(&self) -> Vec<(Arc<str>, Sharing)> {
-        let copy = |(id, sharing): (&Arc<str>, &Sharing)| (id.clone(), sharing.clone());
+    pub(crate) fn collisions(&self) -> Vec<(Arc<str>, GroupIdCollision)> {
+        let copy = |(id, collision): (&Arc<str>, &GroupIdCollision)| (id.clone(), collision.clone());
         let of_partition =
-            |number| self.peek(number, |state, live| state.shared_groups(live).map(copy).collect::<Vec<_>>());
+            |number| self.peek(number, |state, live| state.collisions(live).map(copy).collect::<Vec<_>>());
         self.partitions_led().into_iter().filter_map(of_partition).flatten().collect()
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use config::shell_word;
 use coordinator::Notice;
-use diagnostics::Sharing;
+use diagnostics::GroupIdCollision;
 
 use crate::Broker;
 
@@ -27,12 +27,12 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
         }
         Notice::DroppedOut(group, dropout) => broker.meters.setbacks.lock().note_dropout(group, *dropout),
         Notice::Rewound(group, rewind) => broker.meters.setbacks.lock().note_rewind(group, *rewind),
-        Notice::Withheld(group, 0) => tracing::info!(group = &*group, "a group gets its held partitions"),
+        Notice::Withheld(group, 0) => tracing::info!(group = &*group, "a group gets its withheld partitions"),
         Notice::Withheld(group, partitions) => {
             tracing::info!(
                 group = &*group,
                 partitions,
-                "the coordinator holds partitions, so that no member reads them"
+                "the coordinator withholds partitions, so that no member reads them"
             );
         }
         Notice::Skipped(group, topic, partition, offset) => {
@@ -45,7 +45,7 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
             "a group applies auto.offset.reset to new partitions, because the memory for groups is full"
         ),
         Notice::ShareState(change) => drop(super::share_state::start(broker, change)),
-        Notice::Shared(group, sharing) => report_sharing(&group, &sharing),
+        Notice::Collision(group, collision) => report_collision(&group, &collision),
         Notice::Separated(group) => tracing::info!(group = &*group, "a group no longer shows a second application"),
         Notice::Denied(group, client, denial) => tracing::warn!(
             group,
@@ -60,14 +60,14 @@ fn report(broker: &Arc<Broker>, notice: Notice) {
     }
 }
 
-fn report_sharing(group: &str, sharing: &Sharing) {
-    let Sharing { rule, evidence, first, second, .. } = sharing;
+fn report_collision(group: &str, collision: &GroupIdCollision) {
+    let GroupIdCollision { rule, evidence, first, second, .. } = collision;
     let describe = format!("yeoul consumer-groups --describe --group={}", shell_word(group));
     let hint = format!(
         "give {} its own group.id. `{describe}` shows the commands that copy the offsets (--from-group) and reserve the name (--reserve)",
         second.label()
     );
-    if sharing.is_warning {
+    if collision.is_warning {
         tracing::warn!(group, rule, hint, "two applications share a group: {first} and {second}. {evidence}");
     } else {
         tracing::info!(group, "the members of a group can be two applications: {first} and {second}. {evidence}");

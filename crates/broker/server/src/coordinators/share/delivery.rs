@@ -60,7 +60,7 @@ pub(super) struct State {
     /// Whether the driver must read the stored state before members acquire further records.
     pub(super) must_read: bool,
     /// Whether the topic may have grown with key order, and the group has yet to complete the older records of this partition's keys.
-    pub(super) is_held: bool,
+    pub(super) is_withheld: bool,
     pub(super) ended: Option<Failure>,
     /// Why the last write of dead letters has failed.
     pub(super) letter_error: Option<WriteError>,
@@ -110,7 +110,7 @@ impl Delivery {
             partition,
             records: None,
             must_read: true,
-            is_held: true,
+            is_withheld: true,
             ended: None,
             letter_error: None,
             waiters: Vec::new(),
@@ -206,7 +206,7 @@ impl Delivery {
 
     /// Returns the first offset at or after `floor` that a member can acquire, even if the log does not reach it yet.
     ///
-    /// Returns `None` during a load or a hold, and while the group has used all locks.
+    /// Returns `None` during a load, while the partition is withheld, and while the group has used all locks.
     pub(crate) fn next_offset(&self, floor: i64, settings: &Settings) -> Option<i64> {
         let state = &mut *self.state.lock();
         let records = state.records.as_mut().filter(|_| !state.must_read)?;
@@ -219,11 +219,11 @@ impl Delivery {
             records.set_log_start(log_start_offset);
             self.work.notify_one();
         }
-        // The leaders of held partitions wait for the stored start offset.
+        // The leaders of withheld partitions wait for the stored start offset.
         if settings.orders_keys && records.store_idle_start() {
             self.work.notify_one();
         }
-        records.next_offset(floor, settings).filter(|_| !(settings.orders_keys && state.is_held))
+        records.next_offset(floor, settings).filter(|_| !(settings.orders_keys && state.is_withheld))
     }
 
     /// Estimates the bytes that a member can acquire. Records that have left the memory count as unlimited.

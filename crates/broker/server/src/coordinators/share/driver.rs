@@ -27,7 +27,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The pause after a failure of the store, which the tier has reported. The members wait.
 pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The pause between two reads of the group's progress, while the partition waits for older partitions.
-const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause before the broker repeats dead letters that have failed.
 const LETTER_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The share coordinator's error for a share partition without a state.
@@ -46,7 +46,7 @@ pub(super) async fn run(broker: Arc<Broker>, delivery: Arc<Delivery>) {
         error = driver.leadership_ended() => error.into(),
         result = driver.store() => result.err().unwrap_or_else(|| ErrorCode::NotLeaderOrFollower.into()),
         never = driver.archive() => match never {},
-        never = driver.hold() => match never {},
+        never = driver.withhold() => match never {},
     };
     driver.broker.coordinators.deliveries.remove(&driver.delivery);
     driver.delivery.end(failure);
@@ -178,7 +178,7 @@ impl Driver {
 
     fn replace(&self, records: SharePartition) {
         let mut state = self.delivery.state.lock();
-        (state.records, state.is_held) = (Some(records), true);
+        (state.records, state.is_withheld) = (Some(records), true);
         state.waiters.clear();
         self.has_loaded.notify_one();
         self.has_dead_records.notify_one();
@@ -278,11 +278,11 @@ impl Driver {
         );
     }
 
-    /// After each load, ends the hold when the group has completed the partitions from which this partition has received keys.
-    async fn hold(&self) -> Infallible {
+    /// After each load, withholds the partition until the group has completed the partitions from which this partition has received keys.
+    async fn withhold(&self) -> Infallible {
         loop {
             self.has_loaded.notified().await;
-            self.delivery.state.lock().is_held = true;
+            self.delivery.state.lock().is_withheld = true;
             loop {
                 let published = self.broker.node.published();
                 let (offset, parents) = (published.offset, self.parents(&published.image));
@@ -296,10 +296,10 @@ impl Driver {
                 } else if stream::iter(parents).all(|parent| self.has_completed(parent)).await {
                     break;
                 } else {
-                    sleep(HOLD_CHECK_INTERVAL).await;
+                    sleep(PARENT_CHECK_INTERVAL).await;
                 }
             }
-            self.delivery.state.lock().is_held = false;
+            self.delivery.state.lock().is_withheld = false;
             self.delivery.changed.notify_waiters();
         }
     }

@@ -155,7 +155,7 @@ pub(super) fn of_groups(
         families.push(Family::gauge(name, "Groups in this state").with(Vec::new(), Value::whole(count)));
     }
     families.extend([of_types(groups), of_consumer_states(groups), of_share_states(groups), of_streams_states(groups)]);
-    families.extend([of_rebalances(broker), of_shared_groups(broker)]);
+    families.extend([of_rebalances(broker), of_collisions(broker)]);
     families.extend(lags(broker, groups, ends, next_records, now_ms));
     families
 }
@@ -206,12 +206,15 @@ fn of_rebalances(broker: &Broker) -> Family {
     family
 }
 
-fn of_shared_groups(broker: &Broker) -> Family {
-    let mut family = Family::gauge("yeoul_group_shared", "1 for each group that two applications use");
-    let shared = broker.coordinators.groups.shared_groups().into_iter();
-    for (id, sharing) in shared.filter(|(id, it)| it.is_warning && id.len() <= GROUP_ID_BYTES_MAX).take(SERIES_MAX) {
-        let [first, second] = [&sharing.first, &sharing.second].map(|side| side.label().to_owned());
-        let of_finding = [("rule", sharing.rule), ("evidence", sharing.evidence), ("first", first), ("second", second)];
+fn of_collisions(broker: &Broker) -> Family {
+    let mut family = Family::gauge("yeoul_group_id_collision", "1 for each group that two applications use");
+    let collisions = broker.coordinators.groups.collisions().into_iter();
+    for (id, collision) in
+        collisions.filter(|(id, it)| it.is_warning && id.len() <= GROUP_ID_BYTES_MAX).take(SERIES_MAX)
+    {
+        let [first, second] = [&collision.first, &collision.second].map(|side| side.label().to_owned());
+        let of_finding =
+            [("rule", collision.rule), ("evidence", collision.evidence), ("first", first), ("second", second)];
         family.add([("consumergroup", id.to_string())].into_iter().chain(of_finding).collect(), Value::whole(1_usize));
     }
     family

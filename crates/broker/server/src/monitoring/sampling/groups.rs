@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets, held_share_partitions};
+use coordinator::{GroupCoordinatorState, GroupSummary, LiveGroups, MemberSummary, Offsets, withheld_share_partitions};
 use diagnostics::{Commit, GroupReading, GroupType, Member, MemberReading, Obstacles};
 use tokio::task::yield_now;
 
@@ -36,7 +36,7 @@ pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
     for (group, offsets) in shares.iter_mut().zip(progress) {
         if deliveries::settings(broker, &group.id).orders_keys {
             let obstacles = group.obstacles.get_or_insert_default();
-            (obstacles.orders_keys, obstacles.held) = (true, held_share_partitions(&published.image, &offsets));
+            (obstacles.orders_keys, obstacles.withheld) = (true, withheld_share_partitions(&published.image, &offsets));
         }
         group.share_offsets = offsets;
     }
@@ -53,18 +53,18 @@ pub(super) fn entries(group: &GroupReading) -> usize {
 fn slice(broker: &Broker, state: &GroupCoordinatorState, live: &LiveGroups, after: Option<&str>) -> Vec<GroupReading> {
     let (mut slice, mut size, now_ms) = (Vec::new(), 0, broker.node.host.clock.now_ms());
     for (summary, offsets) in state.summaries(live, after) {
-        let sharing = state.sharing(live, &summary.id).cloned().map(Box::new);
+        let collision = state.collision(live, &summary.id).cloned().map(Box::new);
         let is_rebalancing = !matches!(summary.state, "Stable" | "Empty");
         let obstacles = Obstacles {
             setbacks: broker.meters.setbacks.lock().of(&summary.id, now_ms).cloned().unwrap_or_default(),
             rebalance: live.last_rebalance(&summary.id).filter(|_| is_rebalancing).map(Into::into),
-            held: state.held_partitions(live, &summary.id, now_ms),
+            withheld: state.withheld_partitions(live, &summary.id, now_ms),
             skips: live.recent_skips(&summary.id),
             is_streams: live.is_classic_streams(&summary.id),
             orders_keys: false,
         };
         let obstacles = (obstacles != Obstacles::default()).then(|| Box::new(obstacles));
-        let group = GroupReading { sharing, obstacles, ..of_group(summary, offsets) };
+        let group = GroupReading { collision, obstacles, ..of_group(summary, offsets) };
         size += entries(&group);
         slice.push(group);
         if size >= SLICE_ENTRIES {
@@ -97,7 +97,7 @@ fn of_group(summary: GroupSummary, offsets: Option<&Offsets>) -> GroupReading {
         members: summary.members.into_iter().map(of_member).collect(),
         commits,
         share_offsets: Vec::new(),
-        sharing: None,
+        collision: None,
         obstacles: None,
     }
 }

@@ -28,18 +28,18 @@ pub(super) fn assign(spec: &Spec) -> Vec<Partitions> {
             break;
         }
     }
-    plan.shares.iter().map(|share| share.to_target(spec)).collect()
+    plan.assignments.iter().map(|assignment| assignment.to_target(spec)).collect()
 }
 
 /// The partitions of a member.
 #[derive(Clone, Default)]
-struct Share {
+struct MemberAssignment {
     /// The partition numbers of each topic. No list is empty.
     topics: BTreeMap<usize, Vec<i32>>,
     load: usize,
 }
 
-impl Share {
+impl MemberAssignment {
     fn push(&mut self, topic: usize, number: i32) {
         self.topics.entry(topic).or_default().push(number);
         self.load += 1;
@@ -63,7 +63,7 @@ impl Share {
 
 struct Plan<'a> {
     spec: &'a Spec<'a>,
-    shares: Vec<Share>,
+    assignments: Vec<MemberAssignment>,
     /// The load and the position of each member.
     by_load: BTreeSet<(usize, usize)>,
     /// For each member, the topic after the last one that it received. A member thus receives partitions of many topics.
@@ -74,8 +74,8 @@ struct Plan<'a> {
 impl<'a> Plan<'a> {
     fn new(spec: &'a Spec<'a>) -> Plan<'a> {
         let count = spec.members.len();
-        let shares = vec![Share::default(); count];
-        Plan { spec, shares, by_load: BTreeSet::new(), next_topics: vec![0; count], failed_probes: 0 }
+        let assignments = vec![MemberAssignment::default(); count];
+        Plan { spec, assignments, by_load: BTreeSet::new(), next_topics: vec![0; count], failed_probes: 0 }
     }
 
     /// Returns the free partition numbers of each topic.
@@ -89,10 +89,10 @@ impl<'a> Plan<'a> {
                     && let Some(is_free) = usize::try_from(*number).ok().and_then(|at| is_free[topic].get_mut(at))
                     && std::mem::take(is_free)
                 {
-                    self.shares[member].push(topic, *number);
+                    self.assignments[member].push(topic, *number);
                 }
             }
-            self.by_load.insert((self.shares[member].load, member));
+            self.by_load.insert((self.assignments[member].load, member));
         }
         let numbers =
             |flags: Vec<bool>| (0..).zip(flags).filter_map(|(number, is_free)| is_free.then_some(number)).collect();
@@ -104,7 +104,7 @@ impl<'a> Plan<'a> {
         let mut lightest: BinaryHeap<_> = subscribers.take(numbers.len()).copied().map(Reverse).collect();
         for number in numbers {
             let Some(Reverse((load, member))) = lightest.pop() else { return };
-            self.change(member, |share| share.push(topic, *number));
+            self.change(member, |assignment| assignment.push(topic, *number));
             lightest.push(Reverse((load + 1, member)));
         }
     }
@@ -114,10 +114,10 @@ impl<'a> Plan<'a> {
         let (mut donors, mut has_moved) = (self.by_load.clone(), false);
         while let Some((load, donor)) = donors.pop_last() {
             let Some((recipient, topic)) = self.find_move(donor) else { continue };
-            let Some(number) = self.change(donor, |share| share.pop(topic)) else { continue };
-            donors.remove(&(self.shares[recipient].load, recipient));
-            self.change(recipient, |share| share.push(topic, number));
-            donors.extend([(load - 1, donor), (self.shares[recipient].load, recipient)]);
+            let Some(number) = self.change(donor, |assignment| assignment.pop(topic)) else { continue };
+            donors.remove(&(self.assignments[recipient].load, recipient));
+            self.change(recipient, |assignment| assignment.push(topic, number));
+            donors.extend([(load - 1, donor), (self.assignments[recipient].load, recipient)]);
             self.next_topics[recipient] = topic + 1;
             has_moved = true;
         }
@@ -126,7 +126,7 @@ impl<'a> Plan<'a> {
 
     /// Finds the lightest member that can take a partition from the donor and evens the loads, and the topic of that partition.
     fn find_move(&mut self, donor: usize) -> Option<(usize, usize)> {
-        let Share { topics, load } = &self.shares[donor];
+        let MemberAssignment { topics, load } = &self.assignments[donor];
         let mut unfit_subscriptions = BTreeSet::new();
         for &(_, member) in self.by_load.iter().take_while(|(lighter, _)| lighter + 1 < *load) {
             if self.failed_probes > FAILED_PROBES_MAX {
@@ -146,10 +146,10 @@ impl<'a> Plan<'a> {
         None
     }
 
-    fn change<T>(&mut self, member: usize, change: impl FnOnce(&mut Share) -> T) -> T {
-        self.by_load.remove(&(self.shares[member].load, member));
-        let result = change(&mut self.shares[member]);
-        self.by_load.insert((self.shares[member].load, member));
+    fn change<T>(&mut self, member: usize, change: impl FnOnce(&mut MemberAssignment) -> T) -> T {
+        self.by_load.remove(&(self.assignments[member].load, member));
+        let result = change(&mut self.assignments[member]);
+        self.by_load.insert((self.assignments[member].load, member));
         result
     }
 }

@@ -1,11 +1,11 @@
 //! Tests groups from their creation to their end, with a log that is replayed after crashes.
 
+mod collisions;
 mod consumer_groups;
-mod holds;
 mod memory;
 mod share_groups;
-mod sharing;
 mod streams_groups;
+mod withholding;
 
 use coordinator::transactions::Producer;
 use coordinator::{Coordinator, GroupCoordinatorState, Record, Reply, Request, Settings};

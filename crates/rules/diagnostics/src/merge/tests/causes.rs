@@ -89,16 +89,16 @@ fn a_rewind_explains_the_lag_until_the_group_has_repeated_its_messages() {
 }
 
 #[test]
-fn a_held_partition_is_the_cause_only_if_no_other_partition_is_behind() {
+fn a_withheld_partition_is_the_cause_only_if_no_other_partition_is_behind() {
     let found = |parent_lag_seconds, parent_pace| {
         let partitions = [("app", parent_lag_seconds, parent_pace), ("app", 600, 0)];
         let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &partitions);
         cluster.groups[0].members[0].assignment[0].1.pop();
-        obstacles(&mut cluster).held =
-            vec![HeldPartition { topic: "a".into(), partition: 1, parent: Some((0, START_MS)) }];
+        obstacles(&mut cluster).withheld =
+            vec![WithheldPartition { topic: "a".into(), partition: 1, parent: Some((0, START_MS)) }];
         diagnosis(&cluster.after_minutes(2))
     };
-    assert!(matches!(found(0, 20), Some(Diagnosis::Held { partition: 1, waits_for_partition: Some(0), .. })));
+    assert!(matches!(found(0, 20), Some(Diagnosis::Withheld { partition: 1, waits_for_partition: Some(0), .. })));
     assert!(matches!(found(100, 0), Some(Diagnosis::StalledMember { partition: 0, .. })));
 }
 
@@ -192,10 +192,10 @@ fn a_group_does_not_keep_up_while_a_member_has_never_committed() {
 }
 
 #[test]
-fn a_finding_about_sharing_names_no_hidden_topic() {
+fn a_collision_names_no_hidden_topic() {
     let mut cluster = behind(0).with_topic("secret", &[0]);
     let side = Side { topics: vec!["secret".to_owned()], ..Side::default() };
-    cluster.groups[0].sharing = Some(Box::new(Sharing::new(SharingKind::Topics, Side::default(), side)));
+    cluster.groups[0].collision = Some(Box::new(GroupIdCollision::new(CollisionKind::Topics, Side::default(), side)));
     assert!(!format!("{:?}", only_topic(&cluster.sample(), "a").groups).contains("secret"));
 }
 
@@ -210,14 +210,16 @@ fn crashes_at_the_same_offset_are_not_blamed_on_the_record_alone() {
 
 #[test]
 fn a_member_with_a_foreign_partition_is_not_stalled_during_the_grace_period() {
-    for (kind, expected) in
-        [(SharingKind::ForeignAssignment, "second application or deployment"), (SharingKind::Topics, "stalled member")]
-    {
+    for (kind, expected) in [
+        (CollisionKind::ForeignAssignment, "second application or deployment"),
+        (CollisionKind::Topics, "stalled member"),
+    ] {
         let mut cluster = behind(0);
-        let note = Sharing { is_warning: false, ..Sharing::new(kind, Side::default(), Side::default()) };
-        cluster.groups[0].sharing = Some(Box::new(note));
+        let note =
+            GroupIdCollision { is_warning: false, ..GroupIdCollision::new(kind, Side::default(), Side::default()) };
+        cluster.groups[0].collision = Some(Box::new(note));
         let sample = cluster.after_minutes(2);
-        assert_eq!((&*cause(&sample), commands(&sample).contains("--skip")), (expected, kind == SharingKind::Topics));
+        assert_eq!((&*cause(&sample), commands(&sample).contains("--skip")), (expected, kind == CollisionKind::Topics));
     }
 }
 
@@ -232,15 +234,16 @@ fn a_commit_of_the_last_offset_is_not_a_failing_record_and_hides_no_other_cause(
 }
 
 #[test]
-fn a_deleted_offset_that_holds_a_new_partition_needs_a_reset_and_no_skip() {
+fn a_deleted_offset_that_blocks_a_new_partition_needs_a_reset_and_no_skip() {
     let mut cluster = behind(0);
     cluster.partition("a", 0).log.extent.first_offset = cluster.groups[0].commits[0].1[0].offset + 50;
-    obstacles(&mut cluster).held = vec![HeldPartition { topic: "a".into(), partition: 1, parent: Some((0, START_MS)) }];
+    obstacles(&mut cluster).withheld =
+        vec![WithheldPartition { topic: "a".into(), partition: 1, parent: Some((0, START_MS)) }];
     let sample = cluster.after_minutes(2);
     assert_eq!(cause(&sample), "deleted offset");
     assert!(commands(&sample).contains("--reset-offsets") && !commands(&sample).contains("--skip"));
     let evidence = sample.advice(&sample.groups[0], &[]).evidence;
-    assert!(evidence.iter().any(|line| line.to_string().contains("partition 1 stays held")));
+    assert!(evidence.iter().any(|line| line.to_string().contains("partition 1 stays withheld")));
 }
 
 #[test]
@@ -255,12 +258,13 @@ fn more_members_do_not_help_an_ordered_share_group_if_a_key_exceeds_a_member() {
 }
 
 #[test]
-fn a_hold_that_leaves_members_idle_has_a_remedy() {
+fn withheld_partitions_that_leave_members_idle_have_a_remedy() {
     let partitions = [("app", 0, 20), ("app", 0, 20), ("app", 600, 0), ("idle", 600, 0)];
     let mut cluster = Cluster::new().with_topic("a", &[20; 4]).with_group("g", "a", &partitions);
     cluster.groups[0].members.iter_mut().for_each(|member| member.assignment[0].1.retain(|number| *number < 2));
-    let held = |partition| HeldPartition { topic: "a".into(), partition, parent: Some((partition - 2, START_MS)) };
-    obstacles(&mut cluster).held = vec![held(2), held(3)];
+    let withheld =
+        |partition| WithheldPartition { topic: "a".into(), partition, parent: Some((partition - 2, START_MS)) };
+    obstacles(&mut cluster).withheld = vec![withheld(2), withheld(3)];
     let sample = cluster.after_minutes(2);
     assert!(sample.advice(&sample.groups[0], &[]).steps[0].text.to_string().ends_with("run 4 members."));
 }

@@ -1,7 +1,7 @@
 //! Lag, forecasts and diagnoses of groups.
 
 use super::*;
-use crate::{Group, GroupType, ReadSource, ShareOffset, Sharing, SharingKind, Side};
+use crate::{CollisionKind, Group, GroupIdCollision, GroupType, ReadSource, ShareOffset, Side};
 
 fn group_after_minutes(partitions: &[(&str, i64, i64)], minutes: i64) -> (Progress, Option<Diagnosis>, Vec<Problem>) {
     let mut cluster = Cluster::new().with_topic("a", &vec![20; partitions.len()]).with_group("g", "a", partitions);
@@ -9,9 +9,9 @@ fn group_after_minutes(partitions: &[(&str, i64, i64)], minutes: i64) -> (Progre
     (sample.groups[0].progress, sample.diagnosis(&sample.groups[0]), sample.problems.clone())
 }
 
-fn sharing(first: &str, second: &str) -> Box<Sharing> {
+fn collision(first: &str, second: &str) -> Box<GroupIdCollision> {
     let side = |name: &str| Side { name: Some(name.to_owned()), ..Side::default() };
-    Box::new(Sharing::new(SharingKind::Names, side(first), side(second)))
+    Box::new(GroupIdCollision::new(CollisionKind::Names, side(first), side(second)))
 }
 
 fn progress(sample: &Sample) -> Progress {
@@ -36,7 +36,7 @@ fn a_group_with_little_lag_keeps_up() {
 fn a_second_application_without_commits_makes_the_group_lose_messages() {
     let partitions = [("invoice-export-1", 0, 20), ("report-job-a", 19 * 3_600, 0), ("report-job-b", 19 * 3_600, 0)];
     let mut cluster = Cluster::new().with_topic("a", &[20; 3]).with_group("g", "a", &partitions);
-    cluster.groups[0].sharing = Some(sharing("invoice-export", "report-job"));
+    cluster.groups[0].collision = Some(collision("invoice-export", "report-job"));
     let sample = cluster.after_minutes(110);
     let (progress, diagnosis, problems) =
         (progress(&sample), sample.diagnosis(&sample.groups[0]), sample.problems.clone());
@@ -68,10 +68,10 @@ fn a_second_application_without_commits_makes_the_group_lose_messages() {
 fn a_warning_of_the_coordinator_is_a_problem_and_its_note_is_not() {
     let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_topic("b", &[20, 20]);
     cluster = cluster.with_group("g", "a", &[("shop", 0, 20), ("audit", 0, 20)]);
-    cluster.groups[0].sharing = Some(sharing("shop", "audit"));
-    let shared = Problem::SharedGroup { group: "g".into(), first: "shop".to_owned(), second: "audit".to_owned() };
-    assert_eq!(cluster.sample().problems, [shared]);
-    cluster.groups[0].sharing.as_mut().unwrap().is_warning = false;
+    cluster.groups[0].collision = Some(collision("shop", "audit"));
+    let problem = Problem::GroupIdCollision { group: "g".into(), first: "shop".to_owned(), second: "audit".to_owned() };
+    assert_eq!(cluster.sample().problems, [problem]);
+    cluster.groups[0].collision.as_mut().unwrap().is_warning = false;
     assert_eq!(cluster.sample().problems, []);
 }
 

@@ -71,8 +71,8 @@ impl TestMember {
     }
 
     fn synced(&mut self, partitions: &[i32]) {
-        let share = vec![("t".to_owned(), partitions.to_vec())];
-        let assignment = assignment("me".to_owned(), share).unwrap().assignment;
+        let topics = vec![("t".to_owned(), partitions.to_vec())];
+        let assignment = assignment("me".to_owned(), topics).unwrap().assignment;
         self.receive(MemberResponse::Sync(SyncGroupResponse { assignment, ..SyncGroupResponse::default() }));
     }
 

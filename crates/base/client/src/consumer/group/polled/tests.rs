@@ -54,8 +54,8 @@ impl TestMember {
             ..JoinGroupResponse::default()
         }));
         assert!(matches!(self.background_step(), BackgroundStep::Send(MemberRequest::Sync(_))));
-        let share = vec![("t".to_owned(), vec![0])];
-        let assignment = assignment("me".to_owned(), share).unwrap().assignment;
+        let topics = vec![("t".to_owned(), vec![0])];
+        let assignment = assignment("me".to_owned(), topics).unwrap().assignment;
         self.receive(MemberResponse::Sync(SyncGroupResponse { assignment, ..SyncGroupResponse::default() }));
         assert!(matches!(self.next(), PollStep::Assign(_)));
         assert!(self.polled.member.on_assigned());

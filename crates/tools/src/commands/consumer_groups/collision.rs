@@ -6,7 +6,7 @@ use bytes::Bytes;
 use client::{ClientError, Cluster, Connection, ReportKind};
 use config::shell_word;
 use coordinator::Reservation;
-use diagnostics::{NameReport, Sharing};
+use diagnostics::{GroupIdCollision, NameReport};
 
 use super::flags::General;
 use crate::scripts::is_called_as_script;
@@ -73,23 +73,23 @@ pub(super) fn printable(text: &str) -> String {
 fn lines(report: &NameReport, broker_flags: &str) -> Vec<String> {
     let id = printable(&report.group);
     let reserved = reservation_of(report).map(|it| format!("\nGroup {id} is reserved for {}", conditions(it)));
-    let Some(sharing) = &report.sharing else { return Vec::from_iter(reserved) };
-    let Sharing { rule, evidence, first, second, .. } = sharing;
-    let heading = match sharing.is_warning {
+    let Some(collision) = &report.collision else { return Vec::from_iter(reserved) };
+    let GroupIdCollision { rule, evidence, first, second, .. } = collision;
+    let heading = match collision.is_warning {
         true => format!("\nWarning: two applications share group {id} (rule {rule}). {evidence}"),
         false => format!("\nNote on group {id}: {evidence} If they are two applications, they need two groups."),
     };
     let sides = [format!("  first:  {first}"), format!("  second: {second}")];
-    let steps = sharing.is_warning.then(|| steps(report, sharing, broker_flags)).into_iter().flatten();
+    let steps = collision.is_warning.then(|| steps(report, collision, broker_flags)).into_iter().flatten();
     [heading].into_iter().chain(sides).chain(steps).chain(reserved).collect()
 }
 
-fn steps(report: &NameReport, sharing: &Sharing, broker_flags: &str) -> Vec<String> {
+fn steps(report: &NameReport, collision: &GroupIdCollision, broker_flags: &str) -> Vec<String> {
     let command = |words: Vec<String>| {
         let words: Vec<_> = words.iter().map(|word| shell_word(word)).collect();
         format!("\n     yeoul consumer-groups{broker_flags} {}", words.join(" "))
     };
-    let separation = sharing.separation(&report.group, report.has_offsets);
+    let separation = collision.separation(&report.group, report.has_offsets);
     let steps = [
         separation.copy.map(|copy| format!("Copy the offsets to a new group:{}", command(copy))),
         Some(format!("Restart the second application with group.id={}", printable(&separation.new_group))),
@@ -101,15 +101,15 @@ fn steps(report: &NameReport, sharing: &Sharing, broker_flags: &str) -> Vec<Stri
 
 #[cfg(test)]
 mod tests {
-    use diagnostics::{SharingKind, Side};
+    use diagnostics::{CollisionKind, Side};
 
     use super::*;
 
     #[test]
     fn a_hostile_group_id_reaches_neither_the_terminal_nor_the_shell() {
         let side = |name: &str| Side { name: Some(name.to_owned()), client_id: name.to_owned(), ..Side::default() };
-        let sharing = Some(Sharing::new(SharingKind::Names, side("billing"), side("audit")));
-        let report = NameReport { group: "-\u{1b};".to_owned(), sharing, has_offsets: true, ..NameReport::default() };
+        let collision = Some(GroupIdCollision::new(CollisionKind::Names, side("billing"), side("audit")));
+        let report = NameReport { group: "-\u{1b};".to_owned(), collision, has_offsets: true, ..NameReport::default() };
         let text = lines(&report, "").join(" ").replace('\n', " ");
         assert!(!text.contains(char::is_control), "{text}");
         assert!(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use coordinator::transactions::Producer;
 use coordinator::{Caller, Denial, Notice, Reply, Request, Settings, ShareRequest};
-use diagnostics::Sharing;
+use diagnostics::GroupIdCollision;
 use protocol::ErrorCode;
 use protocol::messages::consumer_protocol_assignment::TopicPartition;
 use protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -209,8 +209,8 @@ impl Scene {
         self.group.change_metadata(ConfigRecord { resource_type: 32, resource_name, name, value });
     }
 
-    fn finding(&self) -> Option<&Sharing> {
-        self.group.coordinator.state().sharing(self.group.coordinator.live().unwrap(), GROUP)
+    fn finding(&self) -> Option<&GroupIdCollision> {
+        self.group.coordinator.state().collision(self.group.coordinator.live().unwrap(), GROUP)
     }
 
     /// The rule and both sides of the current warning. Empty without a warning.
@@ -221,7 +221,7 @@ impl Scene {
 
     fn logged(&self) -> Vec<&'static str> {
         let line = |notice: &Notice| match notice {
-            Notice::Shared(_, finding) => Some(if finding.is_warning { "warning" } else { "note" }),
+            Notice::Collision(_, finding) => Some(if finding.is_warning { "warning" } else { "note" }),
             Notice::Separated(_) => Some("end"),
             _ => None,
         };
@@ -557,7 +557,7 @@ fn a_new_coordinator_learns_the_principals_from_heartbeats() {
 }
 
 #[test]
-fn the_settings_of_a_group_allow_sharing_and_shorten_the_grace_period() {
+fn the_settings_of_a_group_allow_a_collision_and_shorten_the_grace_period() {
     let mut scene = Scene::of([app("billing", 1), App { principal: "User:other", ..app("billing", 1) }]);
     scene.set("yeoul.group.sharing", "allow");
     scene.set("yeoul.group.sharing.grace.ms", "1000");

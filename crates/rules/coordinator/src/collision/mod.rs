@@ -1,6 +1,6 @@
 //! Finds groups that two applications use by mistake. `docs/shared-groups.md` lists the rules. They never reject a member.
 //!
-//! 1. A change of the members, a rejected join or a commit without a member sets the group's [`Timer::Sharing`]. Heartbeats and the commits
+//! 1. A change of the members, a rejected join or a commit without a member sets the group's [`Timer::Collision`]. Heartbeats and the commits
 //!    of members do nothing here.
 //! 2. The timer starts a review: `profile` sorts the members into profiles and compares them, and `watch` decides whether a difference has
 //!    lasted long enough.
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use config::keys::group::{YEOUL_GROUP_SHARING, YEOUL_GROUP_SHARING_GRACE_MS};
 use coordinator_runtime::Token;
-use diagnostics::{Sharing, SharingKind};
+use diagnostics::{CollisionKind, GroupIdCollision};
 use protocol::ErrorCode;
 use protocol::messages::OffsetCommitRequest;
 
@@ -50,7 +50,7 @@ impl Watches {
         let (watch, at_ms) = (self.0.entry(group.clone()).or_default(), context.now.uptime_ms + delay_ms);
         if watch.review_ms.is_none_or(|review_ms| review_ms > at_ms) {
             watch.review_ms = Some(at_ms);
-            context.set_timer(Timer::Sharing { group }, delay_ms);
+            context.set_timer(Timer::Collision { group }, delay_ms);
         }
         watch
     }
@@ -62,14 +62,14 @@ impl Watches {
 
 impl GroupCoordinatorState {
     /// Returns the finding that two applications use a group, unless `yeoul.group.sharing` allows that.
-    pub fn sharing<'a>(&self, live: &'a LiveGroups, group_id: &str) -> Option<&'a Sharing> {
+    pub fn collision<'a>(&self, live: &'a LiveGroups, group_id: &str) -> Option<&'a GroupIdCollision> {
         let finding = live.watches.0.get(group_id)?.finding.as_deref()?;
         (live.find(group_id).is_some() && !is_allowed(group_id, &self.settings, &self.catalog)).then_some(finding)
     }
 
     /// Returns all groups that have such a finding.
-    pub fn shared_groups<'a>(&self, live: &'a LiveGroups) -> impl Iterator<Item = (&'a Arc<str>, &'a Sharing)> {
-        live.watches.0.keys().filter_map(|id| Some((id, self.sharing(live, id)?)))
+    pub fn collisions<'a>(&self, live: &'a LiveGroups) -> impl Iterator<Item = (&'a Arc<str>, &'a GroupIdCollision)> {
+        live.watches.0.keys().filter_map(|id| Some((id, self.collision(live, id)?)))
     }
 }
 
@@ -117,7 +117,7 @@ impl LiveGroups {
         let is_rejected = context.decision.replies().iter().any(|(to, reply)| *to == token && is_mismatch(reply));
         let watch = self.watches.due(&group_id, self.review_delay_ms(&group_id), context);
         if is_rejected {
-            watch.note_incident(SharingKind::RejectedJoin, None, side_of(&caller, &group_id), context.now);
+            watch.note_incident(CollisionKind::RejectedJoin, None, side_of(&caller, &group_id), context.now);
         }
     }
 
@@ -129,7 +129,7 @@ impl LiveGroups {
             Record::Offset { .. } | Record::Marker(..) => None,
         });
         match changed.map(str::to_owned) {
-            Some(id) if self.is_classic_streams(&id) => self.review_sharing(&id, context),
+            Some(id) if self.is_classic_streams(&id) => self.review_collision(&id, context),
             Some(id) => self.schedule_review(&id, context),
             None => context.identified.take().into_iter().for_each(|id| self.schedule_review(&id, context)),
         }
@@ -146,7 +146,7 @@ impl LiveGroups {
         REVIEW_DELAY_MS + self.find(group_id).map_or(0, |group| group.size() as i64)
     }
 
-    pub(crate) fn review_sharing(&mut self, group_id: &str, context: &mut Context) {
+    pub(crate) fn review_collision(&mut self, group_id: &str, context: &mut Context) {
         let (id, mut watch) =
             self.watches.0.remove_entry(group_id).unwrap_or_else(|| (group_id.into(), Watch::default()));
         let (old_bytes, Some(group)) = (watch.bytes(), self.find(group_id)) else { return };
@@ -158,7 +158,7 @@ impl LiveGroups {
         let is_streams = self.is_classic_streams(group_id);
         let delay_ms = watch.review(profiles, is_streams, grace_ms(group_id, context), context.now);
         match watch.news(is_allowed(group_id, context.settings, context.catalog), context.now.uptime_ms) {
-            Some(News::Finding(sharing)) => context.decision.send(Notice::Shared(id.clone(), sharing)),
+            Some(News::Finding(collision)) => context.decision.send(Notice::Collision(id.clone(), collision)),
             Some(News::End) => context.decision.send(Notice::Separated(id.clone())),
             None => {}
         }
@@ -188,10 +188,10 @@ fn is_mismatch(reply: &Reply) -> bool {
 
 fn is_allowed(group_id: &str, settings: &Settings, catalog: &Catalog) -> bool {
     let own = catalog.image.configs.of_group(group_id).text(YEOUL_GROUP_SHARING);
-    own.map_or(settings.names.allows_sharing, |text| text.eq_ignore_ascii_case("allow"))
+    own.map_or(settings.names.allows_collisions, |text| text.eq_ignore_ascii_case("allow"))
 }
 
 fn grace_ms(group_id: &str, context: &Context) -> i64 {
     let own = context.catalog.image.configs.of_group(group_id).get(YEOUL_GROUP_SHARING_GRACE_MS);
-    own.unwrap_or(context.settings.names.sharing_grace_ms)
+    own.unwrap_or(context.settings.names.collision_grace_ms)
 }

@@ -1,7 +1,7 @@
 //! The evidence about a single group: how long its profiles have differed, its incidents, and the finding that follows.
 
 use coordinator_runtime::Now;
-use diagnostics::{Sharing, SharingKind, Side};
+use diagnostics::{CollisionKind, GroupIdCollision, Side};
 use protocol::messages::OffsetCommitRequest;
 
 use super::commits::{Handover, OutsideCommits, PAUSE_MS_MAX, Turns};
@@ -29,7 +29,7 @@ pub(super) struct Watch {
     turns: Turns,
     /// The older of two connections that alternate.
     older_committer: Option<Box<Side>>,
-    pub finding: Option<Box<Sharing>>,
+    pub finding: Option<Box<GroupIdCollision>>,
     logged: Option<Logged>,
 }
 
@@ -48,7 +48,7 @@ struct Age {
 /// An event that shows a second application, which can have left before the next review.
 #[derive(Debug)]
 struct Incident {
-    kind: SharingKind,
+    kind: CollisionKind,
     /// `None` stands for the oldest profile.
     first: Option<Side>,
     second: Side,
@@ -67,12 +67,12 @@ struct Logged {
 
 /// A line for the log.
 pub(super) enum News {
-    Finding(Box<Sharing>),
+    Finding(Box<GroupIdCollision>),
     End,
 }
 
 impl Watch {
-    pub fn note_incident(&mut self, kind: SharingKind, first: Option<Side>, second: Side, at: Now) {
+    pub fn note_incident(&mut self, kind: CollisionKind, first: Option<Side>, second: Side, at: Now) {
         self.incident = Some(Box::new(Incident { kind, first, second, at }));
     }
 
@@ -80,7 +80,7 @@ impl Watch {
     pub fn note_outside_commit(&mut self, committer: impl FnOnce() -> Side, grace_ms: i64, now: Now) {
         let series = *self.outside_commits.insert(OutsideCommits::after(self.outside_commits, now.uptime_ms));
         if series.has_lasted(grace_ms.min(MINUTE_MS)) {
-            self.note_incident(SharingKind::OutsideCommits, None, committer(), now);
+            self.note_incident(CollisionKind::OutsideCommits, None, committer(), now);
         }
     }
 
@@ -89,7 +89,7 @@ impl Watch {
         match (self.turns.note(connection, request, now.uptime_ms), self.older_committer.as_deref()) {
             (Some(Handover::ToOlder), _) => self.older_committer = Some(Box::new(side())),
             (Some(Handover::Alternation), Some(older)) => {
-                self.note_incident(SharingKind::AlternatingCommits, Some(older.clone()), side(), now);
+                self.note_incident(CollisionKind::AlternatingCommits, Some(older.clone()), side(), now);
             }
             _ => {}
         }
@@ -107,23 +107,23 @@ impl Watch {
         let profiles = self.with_ages(profiles, now.uptime_ms);
         let (mut lasting, mut note, mut wait_ms) = (None, None, None);
         for (older, newer) in pairs(&profiles) {
-            let sharing = |kind| Sharing::new(kind, older.0.side(), newer.0.side());
+            let collision = |kind| GroupIdCollision::new(kind, older.0.side(), newer.0.side());
             if note.is_none() && older.0.deserves_note(&newer.0) {
-                note = Some(Sharing { is_warning: false, ..sharing(SharingKind::Topics) });
+                note = Some(GroupIdCollision { is_warning: false, ..collision(CollisionKind::Topics) });
             }
             let Some(difference) = older.0.difference(&newer.0) else { continue };
             let (Difference::Clear(kind) | Difference::Lasting(kind)) = difference;
             let left_ms = time_left(difference, older, newer, grace_ms, now.uptime_ms);
             // A warning stays while its members restart.
             let is_known = self.finding.as_ref().is_some_and(|known| known.is_warning && known.kind == kind);
-            if is_streams && kind == SharingKind::ForeignAssignment {
+            if is_streams && kind == CollisionKind::ForeignAssignment {
                 self.note_incident(kind, Some(older.0.side()), newer.0.side(), now);
             } else if left_ms <= 0 || is_known {
-                lasting.get_or_insert_with(|| sharing(kind));
+                lasting.get_or_insert_with(|| collision(kind));
             } else {
                 // Nobody reads such a partition, so the lag needs an explanation before the grace period ends.
-                if kind == SharingKind::ForeignAssignment {
-                    note = Some(Sharing { is_warning: false, ..sharing(kind) });
+                if kind == CollisionKind::ForeignAssignment {
+                    note = Some(GroupIdCollision { is_warning: false, ..collision(kind) });
                 }
                 wait_ms = Some(left_ms.min(wait_ms.unwrap_or(LATER_MS)));
             }
@@ -153,28 +153,29 @@ impl Watch {
     }
 
     fn expire(&mut self, profiles: &[(Profile, Age)], grace_ms: i64, now_ms: i64) {
-        let hold_ms = grace_ms.clamp(MINUTE_MS, PAUSE_MS_MAX);
+        let retention_ms = grace_ms.clamp(MINUTE_MS, PAUSE_MS_MAX);
         self.incident.take_if(|incident| {
             // If all members are younger, the rejected client may have replaced them.
-            let has_witness = profiles.iter().any(|(profile, _)| profile.joined_ms <= Some(incident.at.wall_ms));
-            let needs_witness = incident.kind != SharingKind::AlternatingCommits;
-            now_ms - incident.at.uptime_ms > hold_ms || (needs_witness && !has_witness)
+            let has_older_member = profiles.iter().any(|(profile, _)| profile.joined_ms <= Some(incident.at.wall_ms));
+            let needs_older_member = incident.kind != CollisionKind::AlternatingCommits;
+            now_ms - incident.at.uptime_ms > retention_ms || (needs_older_member && !has_older_member)
         });
         self.outside_commits.take_if(|series| profiles.is_empty() || now_ms - series.last_ms > MINUTE_MS);
         self.turns.expire(now_ms);
     }
 
-    fn replace_finding(&mut self, finding: Option<Sharing>, wall_ms: i64) {
+    fn replace_finding(&mut self, finding: Option<GroupIdCollision>, wall_ms: i64) {
         let before = self.finding.take();
         self.finding = finding.map(|finding| {
             let continued = before.filter(|before| before.is_warning == finding.is_warning);
-            Box::new(Sharing { since_ms: continued.map_or(wall_ms, |before| before.since_ms), ..finding })
+            Box::new(GroupIdCollision { since_ms: continued.map_or(wall_ms, |before| before.since_ms), ..finding })
         });
     }
 
     /// Returns the change since the last line in the log. A finding that ends and returns within a minute causes no line.
     pub fn news(&mut self, is_allowed: bool, now_ms: i64) -> Option<News> {
-        let is_current = |finding: &&Sharing| finding.is_warning || self.logged.is_none_or(|logged| !logged.is_warning);
+        let is_current =
+            |finding: &&GroupIdCollision| finding.is_warning || self.logged.is_none_or(|logged| !logged.is_warning);
         let Some(finding) = self.finding.as_deref().filter(is_current).filter(|_| !is_allowed) else {
             let ended = self.logged.take_if(|logged| now_ms - logged.seen_ms >= MINUTE_MS)?;
             return ended.is_warning.then_some(News::End);
@@ -201,9 +202,9 @@ impl Watch {
 }
 
 impl Incident {
-    fn to_finding(&self, profiles: &[(Profile, Age)]) -> Option<Sharing> {
+    fn to_finding(&self, profiles: &[(Profile, Age)]) -> Option<GroupIdCollision> {
         let first = self.first.clone().or_else(|| Some(profiles.first()?.0.side()))?;
-        Some(Sharing::new(self.kind, first, self.second.clone()))
+        Some(GroupIdCollision::new(self.kind, first, self.second.clone()))
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 
-use diagnostics::{SharingKind, Side};
+use diagnostics::{CollisionKind, Side};
 use twox_hash::XxHash64;
 
 use super::name::{explicit_name, is_connect_task};
@@ -54,9 +54,9 @@ pub(super) struct Profile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Difference {
     /// No deployment looks like this, so some seconds are enough.
-    Clear(SharingKind),
+    Clear(CollisionKind),
     /// A deployment can look like this, so it must outlast the grace period.
-    Lasting(SharingKind),
+    Lasting(CollisionKind),
 }
 
 /// Returns the profiles of members with their subscriptions, oldest first.
@@ -188,18 +188,18 @@ impl Profile {
         let names_count = shares_host || self.hosts.len() > 1 || newer.hosts.len() > 1;
         let names_differ = names_count && differ(&ours.name, &theirs.name);
         if differ(&ours.is_copy, &theirs.is_copy) {
-            return Some(Difference::Clear(SharingKind::ConnectTask));
+            return Some(Difference::Clear(CollisionKind::ConnectTask));
         } else if names_differ && shares_host && ours.topics.is_some() && ours.topics == theirs.topics {
-            return Some(Difference::Clear(SharingKind::Names));
+            return Some(Difference::Clear(CollisionKind::Names));
         }
         // The listeners of a Spring application have their own topics and names.
         let can_be_listeners = shares_host && has_other_topics != Some(false);
         let signs = [
-            (self.holds_topic_of(newer) || newer.holds_topic_of(self), SharingKind::ForeignAssignment),
-            (!can_be_listeners && differ(&ours.principal, &theirs.principal), SharingKind::Principals),
-            (!can_be_listeners && differ(&ours.library, &theirs.library), SharingKind::Libraries),
-            (!can_be_listeners && names_differ, SharingKind::Names),
-            (!can_be_listeners && has_other_topics == Some(true), SharingKind::Topics),
+            (self.holds_topic_of(newer) || newer.holds_topic_of(self), CollisionKind::ForeignAssignment),
+            (!can_be_listeners && differ(&ours.principal, &theirs.principal), CollisionKind::Principals),
+            (!can_be_listeners && differ(&ours.library, &theirs.library), CollisionKind::Libraries),
+            (!can_be_listeners && names_differ, CollisionKind::Names),
+            (!can_be_listeners && has_other_topics == Some(true), CollisionKind::Topics),
         ];
         signs.into_iter().find_map(|(holds, kind)| holds.then_some(Difference::Lasting(kind)))
     }

@@ -1,4 +1,4 @@
-//! The [holds](crate::hold) of a classic group: the coordinator removes partitions from the leader's assignment.
+//! The [withheld partitions](crate::withholding) of a classic group: the coordinator removes them from the leader's assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use protocol::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscriptio
 use super::{Group, Phase};
 use crate::catalog::Catalog;
 use crate::context::Context;
-use crate::hold::{Hold, Holding, PartitionSet};
 use crate::subscription::{decode_embedded, encode_assignment, subscribed_topics};
+use crate::withholding::{PartitionSet, Reassignable, Withholding};
 use crate::{Cause, LiveGroups, Rebalance};
 
 impl LiveGroups {
@@ -31,11 +31,11 @@ impl Group {
         self.is_consumer_group() && !self.is_streams()
     }
 
-    /// Removes the held partitions from the assignments of all members.
+    /// Removes the partitions to withhold from the assignments of all members.
     ///
     /// The leader can learn of new partitions before this broker. They wait too, until they have their start offsets.
     pub(super) fn trim_assignments(&mut self, context: &mut Context) {
-        let (mut withheld, mut held_by_topic) = (PartitionSet::default(), BTreeMap::new());
+        let (mut withheld, mut blocked_by_topic) = (PartitionSet::default(), BTreeMap::new());
         let is_allowed = self.has_plain_consumers();
         // A larger assignment fits into no record.
         let bytes_max = context.settings.batch_bytes_max;
@@ -44,9 +44,11 @@ impl Group {
             let mut is_trimmed = false;
             for of_topic in &mut given.assigned_partitions {
                 let Some(topic) = context.catalog.image.topics.by_name(&of_topic.topic) else { continue };
-                let held = held_by_topic.entry(topic.id).or_insert_with(|| self.hold.held(&self.id, topic, context));
+                let blocked = blocked_by_topic
+                    .entry(topic.id)
+                    .or_insert_with(|| self.withholding.blocked(&self.id, topic, context));
                 let end = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
-                for number in of_topic.partitions.extract_if(.., |number| *number >= end || held.contains(number)) {
+                for number in of_topic.partitions.extract_if(.., |number| *number >= end || blocked.contains(number)) {
                     withheld.set(&topic.name, number.min(end), Some(()));
                     is_trimmed = true;
                 }
@@ -56,17 +58,17 @@ impl Group {
                 member.assignment = encode_assignment(&given, &member.assignment);
             }
         }
-        self.hold.withhold(&self.id, withheld, context);
+        self.withholding.withhold(&self.id, withheld, context);
     }
 }
 
-impl Holding for Group {
+impl Reassignable for Group {
     fn id(&self) -> &Arc<str> {
         &self.id
     }
 
-    fn hold_mut(&mut self) -> &mut Hold {
-        &mut self.hold
+    fn withholding_mut(&mut self) -> &mut Withholding {
+        &mut self.withholding
     }
 
     fn topics(&self) -> BTreeSet<String> {
@@ -103,7 +105,7 @@ impl Holding for Group {
 
     fn reassign(&mut self, context: &mut Context) {
         if self.phase == Phase::Stable {
-            self.prepare_rebalance(Rebalance::new(Cause::PartitionsHeld), context);
+            self.prepare_rebalance(Rebalance::new(Cause::PartitionsWithheld), context);
         }
     }
 }

@@ -1,17 +1,17 @@
-//! Holds the new partitions of a topic that has [grown and keeps the order of keys](metadata::growth).
+//! Withholds the new partitions of a topic that has [grown and keeps the order of keys](metadata::growth).
 
 use std::collections::BTreeMap;
 
-use diagnostics::{HeldPartition, ShareOffset};
+use diagnostics::{ShareOffset, WithheldPartition};
 use metadata::growth::{Growth, Parent, Reader};
 use metadata::{Image, Topic};
 
-use super::{Hold, PartitionSet};
+use super::{PartitionSet, Withholding};
 use crate::SavedGroup;
 use crate::context::Context;
 use crate::offsets::start_at_zero;
 
-impl Hold {
+impl Withholding {
     /// The partitions of a topic whose keys have older records that the group has not read.
     pub fn behind_parents(&self, group_id: &str, topic: &Topic, context: &Context) -> Vec<i32> {
         let awaited =
@@ -33,8 +33,8 @@ impl Hold {
         topic.partitions().filter_map(|(number, _)| Some((number, growth.awaited(number, reader)?))).collect()
     }
 
-    /// Without an offset, `auto.offset.reset=latest` would skip the records that arrive during the hold.
-    pub(super) fn start_held_at_zero(&self, group_id: &str, withheld: &PartitionSet, context: &mut Context) {
+    /// Without an offset, `auto.offset.reset=latest` would skip the records that arrive while the partition is withheld.
+    pub(super) fn start_withheld_at_zero(&self, group_id: &str, withheld: &PartitionSet, context: &mut Context) {
         let catalog = context.catalog;
         for topic in withheld.topic_names().filter_map(|name| catalog.image.topics.by_name(name)) {
             start_at_zero(group_id, topic, self.behind_parents(group_id, topic, context), context);
@@ -42,20 +42,20 @@ impl Hold {
     }
 }
 
-/// Returns the partitions that wait for a parent in a share group with key order, ordered by topic and number. Their leaders hold them.
-pub fn held_share_partitions(image: &Image, progress: &[(String, Vec<ShareOffset>)]) -> Vec<HeldPartition> {
-    let mut held = Vec::new();
+/// Returns the partitions that wait for a parent in a share group with key order, ordered by topic and number. Their leaders withhold them.
+pub fn withheld_share_partitions(image: &Image, progress: &[(String, Vec<ShareOffset>)]) -> Vec<WithheldPartition> {
+    let mut withheld = Vec::new();
     for (topic, offsets) in progress.iter().filter_map(|(name, offsets)| Some((image.topics.by_name(name)?, offsets))) {
         let Some(growth) = Growth::of(image, topic) else { continue };
         let starts: BTreeMap<_, _> = offsets.iter().map(|it| (it.partition, it.start_offset)).collect();
         // A leader also waits for a parent without a start offset, so the times do not matter.
         let offset = |partition| Some(starts.get(&partition).copied().flatten().unwrap_or(0));
         let reader = Reader { now_ms: 0, started_ms: 0, offset: &offset };
-        held.extend(topic.partitions().filter_map(|(partition, _)| {
+        withheld.extend(topic.partitions().filter_map(|(partition, _)| {
             let parent = growth.awaited(partition, reader).map(|parent| (parent.partition, parent.step.due_ms()));
-            parent.is_some().then(|| HeldPartition { topic: topic.name.clone(), partition, parent })
+            parent.is_some().then(|| WithheldPartition { topic: topic.name.clone(), partition, parent })
         }));
     }
-    held.sort_by(|a, b| a.topic.cmp(&b.topic));
-    held
+    withheld.sort_by(|a, b| a.topic.cmp(&b.topic));
+    withheld
 }

@@ -241,8 +241,8 @@ def hanging_member(broker, protocol):
         check(not restarted.has_failed, "the restarted member got the bad record")
 
 
-def restart_in_a_hold(broker, protocol):
-    """An open transaction keeps the partition held while the broker is killed."""
+def restart_while_withheld(broker, protocol):
+    """An open transaction keeps the partition withheld while the broker is killed."""
     with Case(broker, f"restart-{protocol}") as case:
         case.write(BAD)
         member = case.member({**PROTOCOLS[protocol], "reconnect.backoff.max.ms": 200})
@@ -252,7 +252,7 @@ def restart_in_a_hold(broker, protocol):
         producer.begin_transaction()
         producer.send_offsets_to_transaction([TopicPartition(case.name, 0, 0)], case.outsider.consumer_group_metadata(), SECONDS_MAX)
         with subprocess.Popen(case.command(f"--skip --to-latest --save-to {case.saved} --execute"), stderr=subprocess.DEVNULL) as skip:
-            until(lambda: case.is_stable(1) and not member.partitions, "the coordinator holds the partition")
+            until(lambda: case.is_stable(1) and not member.partitions, "the coordinator withholds the partition")
             skip.kill()
         broker.kill()
         broker.restart()
@@ -361,8 +361,8 @@ def run(suite):
         with ThreadPoolExecutor(len(cases)) as pool:
             for title, future in [(title, pool.submit(action, broker, *arguments)) for title, action, *arguments in cases]:
                 suite.step(title, future.result)
-        for protocol in PROTOCOLS if suite.nightly("holds with a restart of the broker, with Java and with franz-go") else []:
-            suite.step(f"a restart of the broker ends a hold: {protocol}", restart_in_a_hold, broker, protocol)
+        for protocol in PROTOCOLS if suite.nightly("withheld partitions with a restart of the broker, with Java and with franz-go") else []:
+            suite.step(f"a restart of the broker releases a withheld partition: {protocol}", restart_while_withheld, broker, protocol)
             for client in ["java", "franz"]:
                 suite.step(f"running members skip their backlog: {client}, {protocol}", other_client, broker, client, protocol)
         suite.last_words_of(broker)

@@ -1,4 +1,4 @@
-//! A coordinator's finding that two applications use the same group, and the commands that separate them.
+//! A group id collision: a coordinator's finding that two applications use the same group, and the commands that separate them.
 
 use std::fmt;
 
@@ -9,11 +9,11 @@ use crate::{Group, GroupType, Member, Skip};
 
 /// Two applications in a group. All texts are short, and have no control characters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
-pub struct Sharing {
+pub struct GroupIdCollision {
     /// The rule of `docs/shared-groups.md`, from `A` to `F`.
     pub rule: String,
     /// The observation that meets the rule.
-    pub kind: SharingKind,
+    pub kind: CollisionKind,
     /// The observation as an English sentence. It names no topic.
     pub evidence: String,
     /// False for a note: the members differ, but they can belong to a single application.
@@ -29,7 +29,7 @@ pub struct Sharing {
 /// The observation that tells two applications apart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum SharingKind {
+pub enum CollisionKind {
     /// The coordinator rejected a join for its protocol, its assignors or its topology.
     RejectedJoin,
     /// A client that is not a member commits offsets while the group has members.
@@ -51,9 +51,9 @@ pub enum SharingKind {
     ConnectTask,
 }
 
-impl SharingKind {
+impl CollisionKind {
     /// Each kind with its rule and its sentence, in the order of the variants.
-    pub(crate) const RULES: [(SharingKind, &str, &str); 9] = [
+    pub(crate) const RULES: [(CollisionKind, &str, &str); 9] = [
         (Self::RejectedJoin, "A", "The coordinator rejected a join for its protocol, its assignors or its topology."),
         (Self::OutsideCommits, "B", "A client that is not a member commits offsets while the group has members."),
         (Self::AlternatingCommits, "C", "Two connections take turns to commit the same partition."),
@@ -109,7 +109,7 @@ pub struct NameReport {
     /// The group id.
     pub group: String,
     /// The finding that two applications use it.
-    pub sharing: Option<Sharing>,
+    pub collision: Option<GroupIdCollision>,
     /// The members. Their texts can contain control characters.
     pub members: Vec<Member>,
     /// Whether the group has committed offsets.
@@ -133,11 +133,11 @@ pub struct Separation {
     pub reserve: Option<Vec<String>>,
 }
 
-impl Sharing {
+impl GroupIdCollision {
     /// Creates a warning without a time.
-    pub fn new(kind: SharingKind, first: Side, second: Side) -> Sharing {
-        let (_, rule, evidence) = SharingKind::RULES[kind as usize];
-        Sharing {
+    pub fn new(kind: CollisionKind, first: Side, second: Side) -> GroupIdCollision {
+        let (_, rule, evidence) = CollisionKind::RULES[kind as usize];
+        GroupIdCollision {
             rule: rule.to_owned(),
             kind,
             evidence: evidence.to_owned(),
@@ -174,25 +174,25 @@ impl Sharing {
 
     /// Returns the finding without the topics that a viewer may not describe.
     #[must_use]
-    pub fn restricted(&self, is_visible: impl Fn(&str) -> bool) -> Sharing {
-        let mut sharing = self.clone();
-        for side in [&mut sharing.first, &mut sharing.second] {
+    pub fn restricted(&self, is_visible: impl Fn(&str) -> bool) -> GroupIdCollision {
+        let mut collision = self.clone();
+        for side in [&mut collision.first, &mut collision.second] {
             side.topics.retain(|topic| is_visible(topic));
         }
-        sharing
+        collision
     }
 }
 
 impl Group {
     /// Returns the finding of the coordinator, unless it is only a note.
-    pub fn shared(&self) -> Option<&Sharing> {
-        self.sharing.as_deref().filter(|sharing| sharing.is_warning)
+    pub fn collision_warning(&self) -> Option<&GroupIdCollision> {
+        self.collision.as_deref().filter(|collision| collision.is_warning)
     }
 
     /// Returns the steps that move the second application out of this group. `None` without a finding.
     pub fn separation(&self) -> Option<Separation> {
         let has_offsets = self.group_type != GroupType::Share && self.committed_ms().is_some();
-        Some(self.sharing.as_ref()?.separation(&self.id, has_offsets))
+        Some(self.collision.as_ref()?.separation(&self.id, has_offsets))
     }
 }
 
@@ -220,12 +220,15 @@ mod tests {
     }
 
     fn reserve(first: Side, second: Side) -> Option<String> {
-        Some(Sharing { first, second, ..Sharing::default() }.separation("g", true).reserve?[4..].join(" "))
+        Some(
+            GroupIdCollision { first, second, ..GroupIdCollision::default() }.separation("g", true).reserve?[4..]
+                .join(" "),
+        )
     }
 
     #[test]
     fn each_kind_has_its_own_rule() {
-        assert!(SharingKind::RULES.iter().enumerate().all(|(index, (kind, ..))| *kind as usize == index));
+        assert!(CollisionKind::RULES.iter().enumerate().all(|(index, (kind, ..))| *kind as usize == index));
     }
 
     #[test]
@@ -242,7 +245,7 @@ mod tests {
 
     #[test]
     fn a_client_cannot_add_a_setting_to_the_suggested_group_id() {
-        let sharing = Sharing { second: side(Some("a b=c"), "a b=c", "h"), ..Sharing::default() };
-        assert_eq!(sharing.separation("g", false).new_group, "g-a-b-c");
+        let collision = GroupIdCollision { second: side(Some("a b=c"), "a b=c", "h"), ..GroupIdCollision::default() };
+        assert_eq!(collision.separation("g", false).new_group, "g-a-b-c");
     }
 }

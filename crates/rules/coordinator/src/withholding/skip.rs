@@ -1,4 +1,4 @@
-//! Moves a running group forward: holds a partition until no member reads it, commits the new offset, and assigns it again.
+//! Moves a running group forward: withholds a partition until no member reads it, commits the new offset, and assigns it again.
 //!
 //! The sender has saved the records before it asks. A skip therefore completes without its sender, and needs no lease.
 
@@ -6,7 +6,7 @@ use metadata::Topic;
 use protocol::messages::OffsetCommitRequest;
 use protocol::{ErrorCode, Uuid};
 
-use super::{Hold, Holding, PartitionSet, review};
+use super::{PartitionSet, Reassignable, Withholding, review};
 use crate::context::Context;
 use crate::offsets::{commit_error, each_partition, own_commit};
 use crate::{LiveGroups, Notice, Record, Reply};
@@ -32,7 +32,7 @@ pub(super) struct Skip {
     guards_until_ms: Option<i64>,
 }
 
-impl Hold {
+impl Withholding {
     pub(super) fn waiting_skips(&self, topic: &str) -> impl Iterator<Item = i32> {
         self.skips.partitions_of(topic).filter(|partition| self.waits(topic, *partition))
     }
@@ -74,7 +74,11 @@ impl Hold {
 impl LiveGroups {
     /// Returns the skips of a group that wait, or that have ended in the last five minutes.
     pub fn recent_skips(&self, group_id: &str) -> Vec<diagnostics::Skip> {
-        let skips = self.find(group_id).and_then(|group| group.hold()).into_iter().flat_map(|hold| hold.skips.iter());
+        let skips = self
+            .find(group_id)
+            .and_then(|group| group.withholding())
+            .into_iter()
+            .flat_map(|withholding| withholding.skips.iter());
         let describe = |(topic, partition, skip): (&str, i32, &Skip)| diagnostics::Skip {
             topic: topic.to_owned(),
             partition,
@@ -89,10 +93,11 @@ impl LiveGroups {
         if let Err(error) = self.add_skips(request, context) {
             return Reply::OffsetCommit(commit_error(request, error));
         }
-        self.holding(&request.group_id).into_iter().for_each(|group| review(group, context));
-        let hold = self.find(&request.group_id).and_then(|group| group.hold());
+        self.reassignable(&request.group_id).into_iter().for_each(|group| review(group, context));
+        let withholding = self.find(&request.group_id).and_then(|group| group.withholding());
         Reply::OffsetCommit(each_partition(request, |topic, partition| {
-            let waits = hold.is_some_and(|hold| hold.waits(&topic.name, partition.partition_index));
+            let waits =
+                withholding.is_some_and(|withholding| withholding.waits(&topic.name, partition.partition_index));
             if waits { ErrorCode::RebalanceInProgress } else { ErrorCode::None }
         }))
     }
@@ -100,21 +105,21 @@ impl LiveGroups {
     fn add_skips(&mut self, request: &OffsetCommitRequest, context: &Context) -> Result<(), ErrorCode> {
         let group_id = request.group_id.as_str();
         self.find(group_id).ok_or(ErrorCode::GroupIdNotFound)?;
-        let group = self.holding(group_id).filter(|group| group.assigned(context.catalog).is_some());
-        let hold = group.ok_or(ErrorCode::InconsistentGroupProtocol)?.hold_mut();
+        let group = self.reassignable(group_id).filter(|group| group.assigned(context.catalog).is_some());
+        let withholding = group.ok_or(ErrorCode::InconsistentGroupProtocol)?.withholding_mut();
         let wanted = request.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(|it| (topic.name.as_str(), it.partition_index, it.committed_offset))
         });
         let forward = wanted.filter(|(topic, number, offset)| {
             *offset >= 0 && committed(group_id, topic, *number, context) < Some(*offset)
         });
-        let added = forward.clone().filter(|(topic, number, _)| hold.skips.get(topic, *number).is_none());
+        let added = forward.clone().filter(|(topic, number, _)| withholding.skips.get(topic, *number).is_none());
         if !context.has_room(added.map(|(topic, ..)| SKIP_BYTES + 2 * topic.len()).sum()) {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
         for (name, number, offset) in forward {
             let topic = context.catalog.image.topics.by_name(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-            hold.add_skip(topic, number, offset);
+            withholding.add_skip(topic, number, offset);
         }
         Ok(())
     }
@@ -125,8 +130,8 @@ fn committed(group_id: &str, topic: &str, partition: i32, context: &Context) -> 
 }
 
 /// Completes the skips whose partitions no member reads. Returns whether the assignment still contains a partition to skip.
-pub(super) fn advance(group: &mut dyn Holding, context: &mut Context) -> bool {
-    let skips = std::mem::take(&mut group.hold_mut().skips);
+pub(super) fn advance(group: &mut dyn Reassignable, context: &mut Context) -> bool {
+    let skips = std::mem::take(&mut group.withholding_mut().skips);
     let has_waiting = skips.iter().any(|(.., skip)| skip.guards_until_ms.is_none());
     let assigned = if has_waiting { group.assigned(context.catalog) } else { Some(PartitionSet::default()) };
     let Some(assigned) = assigned else { return false };
@@ -139,14 +144,14 @@ pub(super) fn advance(group: &mut dyn Holding, context: &mut Context) -> bool {
             None => Some(try_complete(group, (topic, partition), *skip, is_assigned, context)),
         };
         must_revoke |= is_assigned && next.is_some_and(|skip| skip.guards_until_ms.is_none());
-        group.hold_mut().skips.set(name, partition, next);
+        group.withholding_mut().skips.set(name, partition, next);
     }
     must_revoke
 }
 
 /// Returns the next state of a waiting skip. It ends if the group has passed its offset.
 fn try_complete(
-    group: &dyn Holding,
+    group: &dyn Reassignable,
     (topic, partition): (&Topic, i32),
     skip: Skip,
     is_assigned: bool,

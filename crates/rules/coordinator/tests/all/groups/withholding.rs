@@ -1,8 +1,8 @@
-//! Tests held partitions, skips, and the start offsets of new partitions.
+//! Tests withheld partitions, skips, and the start offsets of new partitions.
 
 use coordinator::transactions::Producer;
-use coordinator::{Growth, Notice, Reply, Request, SKIP_MEMBER_ID, Settings, held_share_partitions};
-use diagnostics::{HeldPartition, ShareOffset, Skip};
+use coordinator::{Growth, Notice, Reply, Request, SKIP_MEMBER_ID, Settings, withheld_share_partitions};
+use diagnostics::{ShareOffset, Skip, WithheldPartition};
 use protocol::ErrorCode;
 use protocol::messages::consumer_protocol_assignment::TopicPartition;
 use protocol::messages::offset_delete_request::OffsetDeleteRequestTopic;
@@ -174,7 +174,7 @@ fn a_static_member_that_restarts_in_a_failing_record_does_not_get_its_partition(
 }
 
 /// Starts a skip that an open transaction delays, and lets the member give up the partition.
-fn held_by_transaction() -> (TestCoordinator, Leader, Producer) {
+fn withheld_by_transaction() -> (TestCoordinator, Leader, Producer) {
     let (mut group, mut leader) = classic();
     let (producer, request) = (Producer::new(7, 0), group.commit_request("", -1, 0, 70));
     group.call(Request::TxnOffsetCommit { version: 4, caller: Default::default(), producer, request });
@@ -187,9 +187,9 @@ fn held_by_transaction() -> (TestCoordinator, Leader, Producer) {
 #[test]
 fn a_skip_waits_for_the_offset_of_an_open_transaction() {
     for (committed, offset) in [(true, 70), (false, 50)] {
-        let (mut group, leader, producer) = held_by_transaction();
-        let held = group.coordinator.state().held_partitions(group.coordinator.live().unwrap(), GROUP, 0);
-        assert_eq!(held, [HeldPartition { topic: "t".into(), partition: 0, parent: None }]);
+        let (mut group, leader, producer) = withheld_by_transaction();
+        let withheld = group.coordinator.state().withheld_partitions(group.coordinator.live().unwrap(), GROUP, 0);
+        assert_eq!(withheld, [WithheldPartition { topic: "t".into(), partition: 0, parent: None }]);
         group.call(Request::WriteMarker(producer, EndTxn { committed, coordinator_epoch: 0 }));
         assert!(leader.must_join(&mut group));
         assert_eq!(offsets(&group), [(0, offset)]);
@@ -198,7 +198,7 @@ fn a_skip_waits_for_the_offset_of_an_open_transaction() {
 
 #[test]
 fn a_new_coordinator_assigns_the_partition_that_a_classic_assignment_lacks() {
-    let (mut group, mut leader, _) = held_by_transaction();
+    let (mut group, mut leader, _) = withheld_by_transaction();
     group.restart();
     assert!(leader.must_join(&mut group));
     assert_eq!(leader.rebalance(&mut group, &[0, 1]), [0, 1]);
@@ -324,7 +324,7 @@ fn double_in_order(group: &mut TestCoordinator, ends: &str) {
 }
 
 #[test]
-fn the_uniform_assignor_spreads_the_old_partitions_during_a_hold() {
+fn the_uniform_assignor_spreads_the_old_partitions_while_the_new_ones_are_withheld() {
     let mut group = with_topic(2);
     let (epoch, old) = (group.beat(joining("a", &["t"])).member_epoch, group.partitions_of("t"));
     double_in_order(&mut group, "");
@@ -333,12 +333,12 @@ fn the_uniform_assignor_spreads_the_old_partitions_during_a_hold() {
 }
 
 #[test]
-fn a_partition_of_an_ordered_share_group_is_held_until_its_parent_is_complete() {
+fn a_partition_of_an_ordered_share_group_is_withheld_until_its_parent_is_complete() {
     let mut group = with_topic(2);
     double_in_order(&mut group, "2:0:10,2:1:10");
     let start = |partition, offset| ShareOffset { partition, start_offset: Some(offset), complete_count: 0 };
-    let held = held_share_partitions(&group.image, &[("t".to_owned(), vec![start(0, 10), start(1, 9)])]);
-    assert_eq!(held, [HeldPartition { topic: "t".into(), partition: 3, parent: Some((1, 1_000)) }]);
+    let withheld = withheld_share_partitions(&group.image, &[("t".to_owned(), vec![start(0, 10), start(1, 9)])]);
+    assert_eq!(withheld, [WithheldPartition { topic: "t".into(), partition: 3, parent: Some((1, 1_000)) }]);
 }
 
 #[test]

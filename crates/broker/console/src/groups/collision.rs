@@ -1,21 +1,21 @@
 //! The two applications that a coordinator has found in a group.
 
-use diagnostics::{SharingKind, Side};
+use diagnostics::{CollisionKind, Side};
 
 use super::group::GroupDetails;
 use crate::prelude::*;
 
 /// Returns the evidence and both sides. Empty without a finding.
 pub(super) fn render(cx: &Context, view: &GroupDetails) -> Markup {
-    let Some(sharing) = &view.sharing else { return html! {} };
+    let Some(collision) = &view.collision else { return html! {} };
     let columns = [t!(cx, "Application"), t!(cx, "Client"), t!(cx, "Topics")].map(Column::text);
     html! {
         h2 { (t!(cx, "Applications")) }
         p {
-            (evidence(cx, sharing.kind))
-            @if !sharing.is_warning { " " (t!(cx, "They can still belong to a single application.")) }
+            (evidence(cx, collision.kind))
+            @if !collision.is_warning { " " (t!(cx, "They can still belong to a single application.")) }
         }
-        (ui::table("sides", &columns, None, html! { (row(cx, &sharing.first)) (row(cx, &sharing.second)) }))
+        (ui::table("sides", &columns, None, html! { (row(cx, &collision.first)) (row(cx, &collision.second)) }))
     }
 }
 
@@ -34,20 +34,22 @@ fn list<'a>(texts: impl Iterator<Item = &'a String>) -> Markup {
     html! { @for (index, text) in texts.enumerate() { @if index > 0 { ", " } (name(text)) } }
 }
 
-fn evidence(cx: &Context, kind: SharingKind) -> Markup {
+fn evidence(cx: &Context, kind: CollisionKind) -> Markup {
     match kind {
-        SharingKind::RejectedJoin => {
+        CollisionKind::RejectedJoin => {
             t!(cx, "The coordinator rejected a join for its protocol, its assignors or its topology.")
         }
-        SharingKind::OutsideCommits => {
+        CollisionKind::OutsideCommits => {
             t!(cx, "A client that is not a member commits offsets while the group has members.")
         }
-        SharingKind::AlternatingCommits => t!(cx, "Two connections take turns to commit the same partition."),
-        SharingKind::ForeignAssignment => t!(cx, "A member got partitions of a topic to which it does not subscribe."),
-        SharingKind::Principals => t!(cx, "The members have different principals."),
-        SharingKind::Libraries => t!(cx, "The members use different client libraries."),
-        SharingKind::Names => t!(cx, "The client ids of the members contain different names."),
-        SharingKind::Topics => t!(cx, "The members have no topic in common."),
-        SharingKind::ConnectTask => t!(cx, "Two members are the same task of Kafka Connect."),
+        CollisionKind::AlternatingCommits => t!(cx, "Two connections take turns to commit the same partition."),
+        CollisionKind::ForeignAssignment => {
+            t!(cx, "A member got partitions of a topic to which it does not subscribe.")
+        }
+        CollisionKind::Principals => t!(cx, "The members have different principals."),
+        CollisionKind::Libraries => t!(cx, "The members use different client libraries."),
+        CollisionKind::Names => t!(cx, "The client ids of the members contain different names."),
+        CollisionKind::Topics => t!(cx, "The members have no topic in common."),
+        CollisionKind::ConnectTask => t!(cx, "Two members are the same task of Kafka Connect."),
     }
 }

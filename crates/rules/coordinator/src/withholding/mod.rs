@@ -1,10 +1,10 @@
-//! Holds: partitions that no member of a classic group or a consumer group gets for a while.
+//! Withheld partitions: for a while, no member of a classic group or a consumer group gets them.
 //!
-//! 1. Each new assignment omits the partitions that [`Hold::held`] returns, and the group remembers them as withheld.
-//! 2. A timer reviews the group. The group rebalances if a withheld partition is no longer held, or if a member has a partition to skip.
+//! 1. Each new assignment omits the partitions that [`Withholding::blocked`] returns, and the group remembers them as withheld.
+//! 2. A timer reviews the group. The group rebalances if a withheld partition is no longer blocked, or if a member has a partition to skip.
 //!
-//! The log stores no hold. A new coordinator treats each subscribed partition without a member as withheld, so its first review
-//! either continues the hold or ends it. `docs/decisions/holds.md` has the reasons.
+//! The log does not store this state. A new coordinator treats each subscribed partition without a member as withheld, so its first review
+//! either keeps withholding the partition or releases it. `docs/decisions/holds.md` has the reasons.
 
 mod key_order;
 mod skip;
@@ -12,10 +12,10 @@ mod skip;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use diagnostics::HeldPartition;
+use diagnostics::WithheldPartition;
 use metadata::Topic;
 
-pub use key_order::held_share_partitions;
+pub use key_order::withheld_share_partitions;
 pub use skip::SKIP_MEMBER_ID;
 
 use self::skip::Skip;
@@ -25,7 +25,7 @@ use crate::kind::AnyGroup;
 use crate::offsets::start_at_zero;
 use crate::{GroupCoordinatorState, LiveGroups, Notice, Offsets, Timer};
 
-/// The time between two reviews of a group with a hold.
+/// The time between two reviews of a group with withheld partitions or skips.
 const REVIEW_INTERVAL_MS: i64 = 1_000;
 /// The tree for the partitions of a topic, without the name.
 const TOPIC_BYTES: usize = 512;
@@ -35,9 +35,9 @@ const PARTITION_BYTES: usize = 64;
 /// Partition numbers by topic name.
 pub(crate) type PartitionSet = Offsets<()>;
 
-/// The holds of a group.
+/// The withheld partitions and the skips of a group.
 #[derive(Debug, Default)]
-pub(crate) struct Hold {
+pub(crate) struct Withholding {
     skips: Offsets<Skip>,
     /// The partitions that the current assignment omits.
     withheld: PartitionSet,
@@ -46,10 +46,10 @@ pub(crate) struct Hold {
 }
 
 /// A group whose assignment the coordinator can change.
-pub(crate) trait Holding: AnyGroup {
+pub(crate) trait Reassignable: AnyGroup {
     fn id(&self) -> &Arc<str>;
 
-    fn hold_mut(&mut self) -> &mut Hold;
+    fn withholding_mut(&mut self) -> &mut Withholding;
 
     /// The topics that members subscribe to.
     fn topics(&self) -> BTreeSet<String>;
@@ -67,9 +67,9 @@ pub(crate) trait Holding: AnyGroup {
     fn reassign(&mut self, context: &mut Context);
 }
 
-impl Hold {
+impl Withholding {
     /// The partitions of a topic that no member may get now.
-    pub fn held(&self, group_id: &str, topic: &Topic, context: &Context) -> BTreeSet<i32> {
+    pub fn blocked(&self, group_id: &str, topic: &Topic, context: &Context) -> BTreeSet<i32> {
         self.waiting_skips(&topic.name).chain(self.behind_parents(group_id, topic, context)).collect()
     }
 
@@ -78,7 +78,7 @@ impl Hold {
         if self.withheld != withheld {
             context.decision.send(Notice::Withheld(group_id.clone(), withheld.iter().count()));
         }
-        self.start_held_at_zero(group_id, &withheld, context);
+        self.start_withheld_at_zero(group_id, &withheld, context);
         self.withheld = withheld;
         self.schedule_review(group_id, context);
     }
@@ -96,15 +96,15 @@ impl Hold {
 
     fn schedule_review(&self, group_id: &Arc<str>, context: &mut Context) {
         if !self.is_empty() {
-            context.set_timer(Timer::Hold { group: group_id.clone() }, REVIEW_INTERVAL_MS);
+            context.set_timer(Timer::Withheld { group: group_id.clone() }, REVIEW_INTERVAL_MS);
         }
     }
 
     /// Whether members may get a withheld partition now.
     fn has_ended(&self, group_id: &str, context: &Context) -> bool {
         self.withheld.topic_names().filter_map(|name| context.catalog.image.topics.by_name(name)).any(|topic| {
-            let held = self.held(group_id, topic, context);
-            let is_free = |number| topic.partition(number).is_some() && !held.contains(&number);
+            let blocked = self.blocked(group_id, topic, context);
+            let is_free = |number| topic.partition(number).is_some() && !blocked.contains(&number);
             self.withheld.partitions_of(&topic.name).any(is_free)
         })
     }
@@ -112,56 +112,56 @@ impl Hold {
 
 impl GroupCoordinatorState {
     /// Returns the partitions that the assignment of a group omits, ordered by topic and number. `now_ms` is in milliseconds since 1970.
-    pub fn held_partitions(&self, live: &LiveGroups, group_id: &str, now_ms: i64) -> Vec<HeldPartition> {
-        let Some(hold) = live.find(group_id).and_then(AnyGroup::hold) else { return Vec::new() };
-        let (image, mut held) = (&self.catalog.image, Vec::new());
-        for topic in hold.withheld.topic_names().filter_map(|name| image.topics.by_name(name)) {
-            let parents = hold.awaited_parents(image, topic, self.group(group_id), now_ms);
-            held.extend(hold.withheld.partitions_of(&topic.name).map(|partition| HeldPartition {
+    pub fn withheld_partitions(&self, live: &LiveGroups, group_id: &str, now_ms: i64) -> Vec<WithheldPartition> {
+        let Some(withholding) = live.find(group_id).and_then(AnyGroup::withholding) else { return Vec::new() };
+        let (image, mut withheld) = (&self.catalog.image, Vec::new());
+        for topic in withholding.withheld.topic_names().filter_map(|name| image.topics.by_name(name)) {
+            let parents = withholding.awaited_parents(image, topic, self.group(group_id), now_ms);
+            withheld.extend(withholding.withheld.partitions_of(&topic.name).map(|partition| WithheldPartition {
                 topic: topic.name.clone(),
                 partition,
                 parent: parents.get(&partition).map(|parent| (parent.partition, parent.step.due_ms())),
             }));
         }
-        held
+        withheld
     }
 }
 
 impl LiveGroups {
-    pub(crate) fn holding(&mut self, group_id: &str) -> Option<&mut dyn Holding> {
+    pub(crate) fn reassignable(&mut self, group_id: &str) -> Option<&mut dyn Reassignable> {
         match self.groups.get_mut(group_id) {
             Some(group) => Some(group),
             None => Some(self.consumer_groups.get_mut(group_id)?),
         }
     }
 
-    /// Compares the loaded assignments with the topics. The previous coordinator may have held partitions, or missed new ones.
-    pub(crate) fn restore_holds(&mut self, context: &mut Context) {
-        let classic = self.groups.values_mut().map(|group| group as &mut dyn Holding);
-        for group in classic.chain(self.consumer_groups.values_mut().map(|group| group as &mut dyn Holding)) {
+    /// Compares the loaded assignments with the topics. The previous coordinator may have withheld partitions, or missed new ones.
+    pub(crate) fn restore_withheld(&mut self, context: &mut Context) {
+        let classic = self.groups.values_mut().map(|group| group as &mut dyn Reassignable);
+        for group in classic.chain(self.consumer_groups.values_mut().map(|group| group as &mut dyn Reassignable)) {
             restore(group, context);
         }
     }
 }
 
-/// Completes the skips of a group that are ready, and rebalances if its assignment does not match its holds.
-pub(crate) fn review(group: &mut dyn Holding, context: &mut Context) {
+/// Completes the skips of a group that are ready, and rebalances if it must withhold or release a partition.
+pub(crate) fn review(group: &mut dyn Reassignable, context: &mut Context) {
     if group.is_empty() {
-        group.hold_mut().withheld = PartitionSet::default();
+        group.withholding_mut().withheld = PartitionSet::default();
     }
-    if group.hold_mut().is_empty() {
+    if group.withholding_mut().is_empty() {
         return;
     }
     let id = group.id().clone();
     let must_revoke = skip::advance(group, context);
-    if must_revoke || group.hold_mut().has_ended(&id, context) {
+    if must_revoke || group.withholding_mut().has_ended(&id, context) {
         group.reassign(context);
     }
-    group.hold_mut().schedule_review(&id, context);
+    group.withholding_mut().schedule_review(&id, context);
 }
 
-fn restore(group: &mut dyn Holding, context: &mut Context) {
-    group.hold_mut().started_ms = context.now.wall_ms;
+fn restore(group: &mut dyn Reassignable, context: &mut Context) {
+    group.withholding_mut().started_ms = context.now.wall_ms;
     let catalog = context.catalog;
     let Some(assigned) = group.assigned(catalog) else { return };
     let (id, mut withheld) = (group.id().clone(), PartitionSet::default());
@@ -176,6 +176,6 @@ fn restore(group: &mut dyn Holding, context: &mut Context) {
             start_at_zero(&id, topic, last.saturating_add(1)..end, context);
         }
     }
-    group.hold_mut().withheld = withheld;
-    group.hold_mut().schedule_review(&id, context);
+    group.withholding_mut().withheld = withheld;
+    group.withholding_mut().schedule_review(&id, context);
 }

@@ -1,4 +1,4 @@
-//! The [holds](crate::hold) of a consumer group: the targets of its members omit partitions.
+//! The [withheld partitions](crate::withholding) of a consumer group: the targets of its members omit them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use super::ConsumerGroup;
 use super::record::Partitions;
 use crate::catalog::Catalog;
 use crate::context::Context;
-use crate::hold::{Hold, Holding, PartitionSet};
 use crate::kind::AnyGroup;
+use crate::withholding::{PartitionSet, Reassignable, Withholding};
 use crate::{Cause, Rebalance};
 
 impl ConsumerGroup {
@@ -22,34 +22,34 @@ impl ConsumerGroup {
         if self.assignor(context.settings) == Assignor::Range {
             return count;
         }
-        let held = self.hold.behind_parents(&self.id, topic, context);
-        let last = held.into_iter().rev().zip((0..count).rev());
-        count - last.take_while(|(held, number)| usize::try_from(*held) == Ok(*number)).count()
+        let blocked = self.withholding.behind_parents(&self.id, topic, context);
+        let last = blocked.into_iter().rev().zip((0..count).rev());
+        count - last.take_while(|(blocked, number)| usize::try_from(*blocked) == Ok(*number)).count()
     }
 
-    /// Removes the held partitions from new targets, and returns them.
+    /// Removes the partitions to withhold from new targets, and returns them.
     pub(super) fn trim_targets(&self, targets: &mut [Partitions], context: &Context) -> PartitionSet {
-        let (mut withheld, mut held) = (PartitionSet::default(), Partitions::new());
+        let (mut withheld, mut blocked) = (PartitionSet::default(), Partitions::new());
         for topic in self.index.topics.keys().filter_map(|name| context.catalog.image.topics.by_name(name)) {
-            for number in self.hold.held(&self.id, topic, context) {
+            for number in self.withholding.blocked(&self.id, topic, context) {
                 withheld.set(&topic.name, number, Some(()));
-                held.insert((topic.id, number));
+                blocked.insert((topic.id, number));
             }
         }
-        if !held.is_empty() {
-            targets.iter_mut().for_each(|target| target.retain(|partition| !held.contains(partition)));
+        if !blocked.is_empty() {
+            targets.iter_mut().for_each(|target| target.retain(|partition| !blocked.contains(partition)));
         }
         withheld
     }
 }
 
-impl Holding for ConsumerGroup {
+impl Reassignable for ConsumerGroup {
     fn id(&self) -> &Arc<str> {
         &self.id
     }
 
-    fn hold_mut(&mut self) -> &mut Hold {
-        &mut self.hold
+    fn withholding_mut(&mut self) -> &mut Withholding {
+        &mut self.withholding
     }
 
     fn topics(&self) -> BTreeSet<String> {
@@ -77,7 +77,7 @@ impl Holding for ConsumerGroup {
 
     fn reassign(&mut self, context: &mut Context) {
         if !self.is_empty() && !self.is_assigning() {
-            self.next_epoch(Rebalance::new(Cause::PartitionsHeld), context);
+            self.next_epoch(Rebalance::new(Cause::PartitionsWithheld), context);
         }
     }
 }
