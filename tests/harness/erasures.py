@@ -27,7 +27,7 @@ def compressed(name, data):
     return data if name == "none" else getattr(codec, f"{name}_encode")(data)
 
 
-def inflated_batches(content):
+def decompressed_batches(content):
     """Yields the records of each compressed batch at any position, so the format of the file does not matter.
 
     It misses a batch of more than 1 MB in the journal, which divides such a batch.
@@ -41,7 +41,7 @@ def inflated_batches(content):
 
 
 def contains(content, value):
-    return value in content or any(value in records for records in inflated_batches(content))
+    return value in content or any(value in records for records in decompressed_batches(content))
 
 
 def files_below(folder):

@@ -434,7 +434,7 @@ def many_partitions(topics):
     topics.browser.get("/topics/wide/partitions").says("1 to 50 of 2,500.")
 
 
-def inflating_batch(topics):
+def decompression_bomb(topics):
     topics.create("bombs", retention_ms=-1)
     for value in (b"before", bytes(33 << 20), b"after"):
         topics.append("bombs", [(1, None, value)], codec=1)
@@ -505,7 +505,7 @@ STEPS = [
 NIGHTLY_STEPS = [
     ("pages skip the gaps of a compacted topic", compaction),
     ("pages of 2,500 partitions list each message once", many_partitions),
-    ("a batch that inflates beyond the limit is named, and its neighbours are shown", inflating_batch),
+    ("a batch that decompresses beyond the limit is named, and its neighbours are shown", decompression_bomb),
     ("Kafka's tools run the shown commands", kafka_tools),
 ]
 

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::paced::DirectFile;
+use crate::throttled::DirectFile;
 use crate::{Access, Listed, Store, StoreError, Upload, async_trait, relative, within};
 
 /// The limit for uploads, and the limit for all other calls.

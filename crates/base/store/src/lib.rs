@@ -1,15 +1,15 @@
 //! Object stores: a directory, S3, GCS or Azure.
 //!
 //! The tier uses the trait [`Store`], which the cluster simulation also implements. The lake needs conditional writes, so it uses
-//! [`connect`] and [`paced`] directly.
+//! [`connect`] and [`throttled`] directly.
 
 mod bucket;
 mod directory;
 mod http;
 mod options;
-pub mod paced;
 mod providers;
 mod secrets;
+pub mod throttled;
 
 use std::ops::Range;
 use std::sync::Arc;

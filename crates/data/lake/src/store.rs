@@ -13,7 +13,7 @@ use object_store::buffered::BufWriter;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, RetryConfig};
-use store::paced::{self, PacedFile};
+use store::throttled::{self, ThrottledFile};
 
 use crate::error::{LakeError, Result};
 use upload::Upload;
@@ -87,14 +87,14 @@ impl Store {
     }
 
     /// Returns a data file, or `None` if it is missing. In a directory, it blocks the thread and leaves the disk time for a broker.
-    pub async fn get_paced(&self, path: &str) -> Result<Option<Bytes>> {
+    pub async fn get_throttled(&self, path: &str) -> Result<Option<Bytes>> {
         if self.is_bucket() {
             return match self.get(path).await {
                 Err(LakeError::Storage(Error::NotFound { .. })) => Ok(None),
                 content => content.map(Some),
             };
         }
-        match paced::read(&self.local_path(path)?) {
+        match throttled::read(&self.local_path(path)?) {
             Ok(content) => Ok(Some(content.into())),
             Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(why) => Err(LakeError::Read { path: path.to_owned(), why }),
@@ -113,8 +113,8 @@ impl Store {
         Ok(self.objects.put(&self.key(path)?, content.into()).await.map(drop)?)
     }
 
-    /// Like [`Store::put`] for a new name, but at the pace of [`Store::upload`].
-    pub async fn put_paced(&self, path: &str, content: Bytes) -> Result<()> {
+    /// Like [`Store::put`] for a new name, but at the rate of [`Store::upload`].
+    pub async fn put_throttled(&self, path: &str, content: Bytes) -> Result<()> {
         let mut upload = self.upload(path)?;
         upload.put(content).await?;
         upload.finish().await
@@ -135,7 +135,7 @@ impl Store {
             return Ok(Upload::Bucket(writer.into()));
         }
         let path = self.local_path(path)?;
-        PacedFile::create(&path).map(Upload::Directory).map_err(LakeError::writing(&path))
+        ThrottledFile::create(&path).map(Upload::Directory).map_err(LakeError::writing(&path))
     }
 
     /// Deletes the files that exist.
@@ -192,17 +192,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_paced_file_has_the_same_name_for_all_readers() {
+    async fn a_throttled_file_has_the_same_name_for_all_readers() {
         let (_folder, store) = directory();
         for size in [0, 1 << 20] {
             let (path, content) = (format!("{}/t/data/{size}", store.location()), Bytes::from(vec![7; size]));
-            assert_eq!(store.get_paced(&path).await.unwrap(), None);
-            store.put_paced(&path, content.clone()).await.unwrap();
+            assert_eq!(store.get_throttled(&path).await.unwrap(), None);
+            store.put_throttled(&path, content.clone()).await.unwrap();
             assert!(
-                store.get(&path).await.unwrap() == content && store.get_paced(&path).await.unwrap() == Some(content)
+                store.get(&path).await.unwrap() == content
+                    && store.get_throttled(&path).await.unwrap() == Some(content)
             );
         }
-        let outside = store.get_paced(&format!("{}/../file", store.location())).await;
+        let outside = store.get_throttled(&format!("{}/../file", store.location())).await;
         assert!(matches!(outside, Err(LakeError::Unreadable(_))));
     }
 

@@ -515,7 +515,7 @@ impl Worker {
             let began = *session.committed.insert(Instant::now());
             debug!("committing {} bytes of new rows", tables.staged_bytes());
             if !self.shared.store.is_bucket() && !self.is_awaited(complete.is_some()) {
-                tables.write_paced().await?;
+                tables.write_throttled().await?;
             }
             tables.set_fingerprints(&mut cursor.fingerprints);
             tables.commit(&cursor.progress, settings).await?;

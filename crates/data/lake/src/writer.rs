@@ -218,10 +218,10 @@ impl Writer {
         result
     }
 
-    /// Writes the completed data files at a pace that suits a broker on the same disk. Otherwise, the commit writes them at full speed.
-    pub async fn write_paced(&mut self) -> Result<()> {
+    /// Writes the completed data files at a rate that suits a broker on the same disk. Otherwise, the commit writes them at full speed.
+    pub async fn write_throttled(&mut self) -> Result<()> {
         for (path, content) in std::mem::take(&mut self.unwritten) {
-            self.store.put_paced(&path, content).or_else(|error| self.explain(error)).await?;
+            self.store.put_throttled(&path, content).or_else(|error| self.explain(error)).await?;
         }
         Ok(())
     }
@@ -305,7 +305,7 @@ pub async fn merge(
 
 /// A merge must not turn a damaged file into a valid file with wrong values.
 pub async fn read_data_file(store: &Store, path: &str) -> Result<Bytes> {
-    store.get_paced(path).await?.filter(|file| is_intact(file)).ok_or_else(|| LakeError::Damaged(path.to_owned()))
+    store.get_throttled(path).await?.filter(|file| is_intact(file)).ok_or_else(|| LakeError::Damaged(path.to_owned()))
 }
 
 fn random() -> io::Result<u64> {

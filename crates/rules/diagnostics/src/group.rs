@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::history::{Day, Hour, Point, combined};
-use crate::merge::Pace;
+use crate::merge::CommitRate;
 use crate::topic::{known_sum, known_total, numbered};
 use crate::{DAY_MS, Forecast, GroupIdCollision, Lag, Lookup, Obstacles, Reason};
 
@@ -161,7 +161,7 @@ pub struct GroupPartition {
     #[serde(skip)]
     pub(crate) is_unanswered: bool,
     #[serde(skip)]
-    pub(crate) pace: Option<Pace>,
+    pub(crate) commit_rate: Option<CommitRate>,
     /// The committed offset, or the log start offset if that is larger. -1 if either is unknown.
     #[serde(skip)]
     pub(crate) position: i64,

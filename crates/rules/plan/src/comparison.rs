@@ -1,6 +1,6 @@
 //! All choices side by side: the cheapest, the break-even rates, and the inputs that matter most.
 
-use crate::{Choice, Market, Offer, OutOfRange, Price, Workload};
+use crate::{Choice, Estimate, Market, OutOfRange, Price, Workload};
 
 /// [`Plan::sensitivities`] raises each input by this part.
 pub const SENSITIVITY_STEP: f64 = 0.2;
@@ -9,15 +9,15 @@ pub const WRITE_SEARCHED_MAX: f64 = 10_240.0;
 const WRITE_SEARCHED_MIN: f64 = 0.000_001;
 const SEARCH_STEP: f64 = 1.05;
 
-/// The offers for a workload.
+/// The estimates for a workload.
 #[derive(Clone, Debug)]
 pub struct Plan<'a> {
     /// The inputs.
     pub workload: Workload,
     /// The prices.
     pub market: Market<'a>,
-    /// An offer for each choice.
-    pub offers: Vec<Offer<'a>>,
+    /// An estimate for each choice.
+    pub estimates: Vec<Estimate<'a>>,
 }
 
 /// The write rate from which a choice costs less than another. Reads grow with the writes.
@@ -27,9 +27,9 @@ pub struct Plan<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct BreakEven<'a> {
     /// The choice that costs less from that rate.
-    pub offer: &'a Offer<'a>,
+    pub estimate: &'a Estimate<'a>,
     /// The other choice.
-    pub against: &'a Offer<'a>,
+    pub against: &'a Estimate<'a>,
     /// The dollars a month that the choice saves at the workload's rate. Negative if it costs more.
     pub saving: f64,
     /// MiB/s. It is 0 if the choice also costs less at all lower rates, and `None` if it does not up to [`WRITE_SEARCHED_MAX`].
@@ -57,33 +57,36 @@ impl<'a> Plan<'a> {
         let choices =
             [Choice::Cloud, Choice::CloudOneZone, Choice::MskStandard, Choice::MskExpress, Choice::OwnServers];
         let distinct = choices.into_iter().filter(|choice| *choice != Choice::CloudOneZone || workload.zones > 1);
-        Ok(Plan { workload, market, offers: distinct.map(|choice| choice.offer(&workload, market)).collect() })
+        Ok(Plan { workload, market, estimates: distinct.map(|choice| choice.estimate(&workload, market)).collect() })
     }
 
-    /// Returns the offer with the lowest total. Offers without a total do not compete.
-    pub fn cheapest(&self) -> Option<&Offer<'a>> {
+    /// Returns the estimate with the lowest total. Estimates without a total do not compete.
+    pub fn cheapest(&self) -> Option<&Estimate<'a>> {
         self.cheapest_of(|_| true)
     }
 
-    /// Returns the cheapest offer that survives the loss of a zone, unless it is the cheapest of all.
-    pub fn cheapest_safer(&self) -> Option<&Offer<'a>> {
-        self.cheapest_of(Offer::survives_a_zone).filter(|_| !self.cheapest().is_some_and(Offer::survives_a_zone))
+    /// Returns the cheapest estimate that survives the loss of a zone, unless it is the cheapest of all.
+    pub fn cheapest_safer(&self) -> Option<&Estimate<'a>> {
+        self.cheapest_of(Estimate::survives_a_zone).filter(|_| !self.cheapest().is_some_and(Estimate::survives_a_zone))
     }
 
-    fn cheapest_of(&self, competes: fn(&Offer<'a>) -> bool) -> Option<&Offer<'a>> {
-        let priced =
-            self.offers.iter().filter(|offer| competes(offer)).filter_map(|offer| Some((offer, offer.total()?)));
-        priced.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(offer, _)| offer)
+    fn cheapest_of(&self, competes: fn(&Estimate<'a>) -> bool) -> Option<&Estimate<'a>> {
+        let priced = self
+            .estimates
+            .iter()
+            .filter(|estimate| competes(estimate))
+            .filter_map(|estimate| Some((estimate, estimate.total()?)));
+        priced.min_by(|a, b| a.1.total_cmp(&b.1)).map(|(estimate, _)| estimate)
     }
 
     /// Whether a choice has fewer than three replicas, and no witness.
     pub fn lacks_redundancy(&self) -> bool {
-        self.offers.iter().any(|offer| offer.workload.replicas < 3 && offer.witness.is_none())
+        self.estimates.iter().any(|estimate| estimate.workload.replicas < 3 && estimate.witness.is_none())
     }
 
     /// Returns the total of a choice at another write rate.
     pub fn total_at(&self, choice: Choice, write: f64) -> Option<f64> {
-        choice.offer(&self.workload.at(write), self.market).total()
+        choice.estimate(&self.workload.at(write), self.market).total()
     }
 
     /// Compares own servers and the managed services with Yeoul in the cloud. Omits pairs with a missing price.
@@ -96,12 +99,12 @@ impl<'a> Plan<'a> {
             (Choice::MskStandard, Choice::Cloud),
         ];
         let found = pairs.into_iter().filter_map(|(choice, against)| self.break_even(choice, against));
-        found.filter(|it| it.offer.choice != Choice::MskStandard || it.saving > 0.0).collect()
+        found.filter(|it| it.estimate.choice != Choice::MskStandard || it.saving > 0.0).collect()
     }
 
     fn break_even(&self, choice: Choice, other: Choice) -> Option<BreakEven<'_>> {
-        let offer_of = |choice| self.offers.iter().find(|offer| offer.choice == choice);
-        let (offer, against) = (offer_of(choice)?, offer_of(other)?);
+        let estimate_of = |choice| self.estimates.iter().find(|estimate| estimate.choice == choice);
+        let (estimate, against) = (estimate_of(choice)?, estimate_of(other)?);
         let saving_at = |write| Some(self.total_at(other, write)? - self.total_at(choice, write)?);
         let saving = saving_at(self.workload.write)?;
         let is_unchanged = |write| Some((saving_at(write)? > 0.0) == (saving > 0.0));
@@ -109,7 +112,7 @@ impl<'a> Plan<'a> {
         let (mut near, mut far) = (self.workload.write, self.workload.write * step);
         while is_unchanged(far)? {
             if far < WRITE_SEARCHED_MIN || (saving <= 0.0 && far > WRITE_SEARCHED_MAX) {
-                return Some(BreakEven { offer, against, saving, write: (saving > 0.0).then_some(0.0) });
+                return Some(BreakEven { estimate, against, saving, write: (saving > 0.0).then_some(0.0) });
             }
             (near, far) = (far, far * step);
         }
@@ -117,12 +120,12 @@ impl<'a> Plan<'a> {
             let middle = near.midpoint(far);
             (near, far) = if is_unchanged(middle)? { (middle, far) } else { (near, middle) };
         }
-        Some(BreakEven { offer, against, saving, write: Some(near.max(far)) })
+        Some(BreakEven { estimate, against, saving, write: Some(near.max(far)) })
     }
 
     /// Returns the three inputs or prices that raise a total most if they grow by [`SENSITIVITY_STEP`]. Empty without a total.
-    pub fn sensitivities(&self, offer: &Offer) -> Vec<Sensitivity> {
-        let Some(total) = offer.total() else { return Vec::new() };
+    pub fn sensitivities(&self, estimate: &Estimate) -> Vec<Sensitivity> {
+        let Some(total) = estimate.total() else { return Vec::new() };
         let (now, more) = (self.workload, 1.0 + SENSITIVITY_STEP);
         let local_retention_hours = now.local_retention_hours.map(|hours| hours * more);
         let changes = [
@@ -134,10 +137,10 @@ impl<'a> Plan<'a> {
         ];
         let effect = |name: &str, is_price, dollars| Sensitivity { name: name.to_owned(), is_price, dollars };
         let inputs = changes.iter().filter_map(|(input, workload)| {
-            Some(effect(input, false, offer.choice.offer(workload, self.market).total()? - total))
+            Some(effect(input, false, estimate.choice.estimate(workload, self.market).total()? - total))
         });
         let prices =
-            offer.charges.iter().filter_map(|it| Some(effect(&it.item, true, it.dollars()? * SENSITIVITY_STEP)));
+            estimate.charges.iter().filter_map(|it| Some(effect(&it.item, true, it.dollars()? * SENSITIVITY_STEP)));
         let mut all: Vec<_> = inputs.chain(prices).filter(|it| it.dollars > 0.0).collect();
         // Whole cents, so that rounding errors do not decide between equal effects.
         all.sort_by_key(|it| std::cmp::Reverse((it.dollars * 100.0).round() as u64));
@@ -145,10 +148,10 @@ impl<'a> Plan<'a> {
         all
     }
 
-    /// Returns each price of the offers once.
+    /// Returns each price of the estimates once.
     pub fn prices(&self) -> Vec<&'a Price> {
         let mut prices = Vec::new();
-        for price in self.offers.iter().flat_map(|offer| &offer.charges).filter_map(|charge| charge.price) {
+        for price in self.estimates.iter().flat_map(|estimate| &estimate.charges).filter_map(|charge| charge.price) {
             if !prices.contains(&price) {
                 prices.push(price);
             }

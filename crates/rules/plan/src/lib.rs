@@ -5,13 +5,13 @@
 #![warn(clippy::missing_errors_doc)]
 
 mod comparison;
-mod offer;
+mod estimate;
 mod prices;
 mod size;
 mod workload;
 
 pub use comparison::{BreakEven, Plan, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX};
-pub use offer::{Charge, Choice, Offer, Part};
+pub use estimate::{Charge, Choice, Estimate, Part};
 pub use prices::{BUILT_IN_PRICES, DEFAULT_REGION, Market, Price, Prices};
 pub use size::{Resource, Size, Witness};
 pub use workload::{Demand, OutOfRange, Workload};

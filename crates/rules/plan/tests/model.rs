@@ -1,6 +1,6 @@
 //! Compares the model with published examples and with the benchmarks, and checks its rules.
 
-use plan::{BUILT_IN_PRICES, Choice, MIB, MONTH_HOURS, Offer, Part, Plan, Prices, Resource, Workload, gib};
+use plan::{BUILT_IN_PRICES, Choice, Estimate, MIB, MONTH_HOURS, Part, Plan, Prices, Resource, Workload, gib};
 
 const MB: f64 = 1e6 / MIB;
 
@@ -17,12 +17,12 @@ fn plan(workload: Workload, prices: &Prices) -> Plan<'_> {
     Plan::new(workload, prices.market("us-east-1").expect("it is the default")).expect("the workload is valid")
 }
 
-fn offer(choice: Choice, workload: Workload, prices: &Prices) -> Offer<'_> {
-    choice.offer(&workload, plan(workload, prices).market)
+fn estimate(choice: Choice, workload: Workload, prices: &Prices) -> Estimate<'_> {
+    choice.estimate(&workload, plan(workload, prices).market)
 }
 
 fn totals(plan: &Plan) -> Vec<Option<f64>> {
-    plan.offers.iter().map(|offer| offer.total().map(f64::round)).collect()
+    plan.estimates.iter().map(|estimate| estimate.total().map(f64::round)).collect()
 }
 
 /// Redpanda, "Sizing Use Cases".
@@ -53,7 +53,7 @@ fn automq_sends_1200_mib_between_zones() {
 fn automq_pays_14000_dollars_for_traffic_with_followers_and_24000_without() {
     for (reads_from_followers, published) in [(true, 14_000.0), (false, 24_000.0)] {
         let workload = Workload { read: 300.0, reads_from_followers, ..Workload::new(100.0) };
-        let traffic = offer(Choice::Cloud, workload, &Prices::built_in()).subtotal(Part::Traffic);
+        let traffic = estimate(Choice::Cloud, workload, &Prices::built_in()).subtotal(Part::Traffic);
         assert_near(traffic.unwrap(), published, 0.025);
     }
 }
@@ -71,7 +71,7 @@ fn google_pays_9100_dollars_on_compute_engine() {
 #[test]
 fn aws_pays_11985_dollars_for_18_brokers_where_yeoul_needs_9() {
     let prices = Prices::built_in();
-    let [msk, yeoul] = [Choice::MskStandard, Choice::Cloud].map(|choice| offer(choice, three_days(50.0), &prices));
+    let [msk, yeoul] = [Choice::MskStandard, Choice::Cloud].map(|choice| estimate(choice, three_days(50.0), &prices));
     assert_eq!((msk.size.brokers, msk.size.machine, msk.total().map(f64::round)), (18, "m7g.large", Some(11_985.0)));
     assert_eq!((yeoul.size.brokers, yeoul.size.machine, yeoul.size.limit), (9, "m7g.large", Resource::DiskWrites));
 }
@@ -80,17 +80,18 @@ fn aws_pays_11985_dollars_for_18_brokers_where_yeoul_needs_9() {
 #[test]
 fn msk_follows_aws_also_with_many_readers_many_partitions_and_a_tier() {
     let prices = Prices::built_in();
-    let express = |workload| offer(Choice::MskExpress, workload, &prices).size;
+    let express = |workload| estimate(Choice::MskExpress, workload, &prices).size;
     assert_eq!(express(Workload { read: 55.0, ..three_days(1.0) }).brokers, 3);
     assert_eq!(express(Workload { partitions: 100_000, ..three_days(1.0) }).brokers, 51);
-    let tiered = offer(Choice::MskStandard, Workload { local_retention_hours: Some(6.0), ..three_days(10.0) }, &prices);
+    let tiered =
+        estimate(Choice::MskStandard, Workload { local_retention_hours: Some(6.0), ..three_days(10.0) }, &prices);
     assert_near(tiered.subtotal(Part::Storage).unwrap(), 1265.625 * 0.1 + 2320.3125 * 0.06, 0.001);
 }
 
 #[test]
 fn a_cheapest_choice_in_one_building_comes_with_the_cheapest_that_survives_a_zone() {
     let prices = Prices::built_in();
-    let safer = |workload| plan(workload, &prices).cheapest_safer().map(|offer| offer.choice);
+    let safer = |workload| plan(workload, &prices).cheapest_safer().map(|estimate| estimate.choice);
     assert_eq!(safer(three_days(1.0)), Some(Choice::Cloud));
     assert_eq!(safer(three_days(100.0)), Some(Choice::MskExpress));
     assert_eq!(safer(Workload { replicas: 1, ..three_days(1.0) }), Some(Choice::MskStandard));
@@ -141,7 +142,7 @@ fn the_totals_of_three_rates_are_stable() {
     assert_eq!(at(100.0), [23_260.0, 9572.0, 23_524.0, 13_881.0, 3224.0]);
     let tiered = Workload { replicas: 2, zones: 2, local_retention_hours: Some(6.0), ..three_days(100.0) };
     let (brokers, witness, requests) = (9740.0, 1300.0, 350.0);
-    assert_near(offer(Choice::Cloud, tiered, &prices).total().unwrap(), brokers + witness + requests, 0.005);
+    assert_near(estimate(Choice::Cloud, tiered, &prices).total().unwrap(), brokers + witness + requests, 0.005);
 }
 
 #[test]
@@ -150,7 +151,8 @@ fn a_tier_costs_two_uploads_of_each_byte_and_26_cents_for_each_partition() {
     let tiered = Workload { local_retention_hours: Some(6.0), ..untiered };
     assert_near(tiered.demand().network_out - untiered.demand().network_out, 2.0 * 10.0 * tiered.peak, 0.001);
     assert!(tiered.demand().cpus > untiered.demand().cpus);
-    let storage = |partitions| offer(Choice::Cloud, Workload { partitions, ..tiered }, &prices).subtotal(Part::Storage);
+    let storage =
+        |partitions| estimate(Choice::Cloud, Workload { partitions, ..tiered }, &prices).subtotal(Part::Storage);
     assert_near(storage(101).unwrap() - storage(100).unwrap(), 0.2628, 0.001);
 }
 
@@ -181,7 +183,7 @@ fn free_servers_always_win_and_a_free_cloud_never_loses() {
 fn the_brokers_fill_all_zones_equally_and_hold_all_replicas() {
     let prices = Prices::built_in();
     for (write, replicas, zones) in [(0.1, 5, 3), (0.1, 1, 3), (0.1, 3, 2), (77.0, 2, 2), (102_400.0, 9, 6)] {
-        let size = offer(Choice::Cloud, Workload { replicas, zones, ..three_days(write) }, &prices).size;
+        let size = estimate(Choice::Cloud, Workload { replicas, zones, ..three_days(write) }, &prices).size;
         assert!(
             size.brokers >= replicas.into() && size.brokers.is_multiple_of(zones.into()) && size.load <= 1.0,
             "{size:?}"
@@ -191,7 +193,7 @@ fn the_brokers_fill_all_zones_equally_and_hold_all_replicas() {
 
 #[test]
 fn the_limit_is_the_resource_that_runs_out_first() {
-    let limit = |workload| offer(Choice::Cloud, workload, &Prices::built_in()).size.limit;
+    let limit = |workload| estimate(Choice::Cloud, workload, &Prices::built_in()).size.limit;
     assert_eq!(limit(Workload { read: 500.0, ..three_days(10.0) }), Resource::NetworkOut);
     assert_eq!(limit(Workload { retention_hours: 8760.0, ..three_days(10.0) }), Resource::DiskSpace);
     assert_eq!(limit(Workload { partitions: 1_000_000, ..three_days(0.1) }), Resource::Memory);
@@ -201,7 +203,7 @@ fn the_limit_is_the_resource_that_runs_out_first() {
 fn traffic_matters_most_in_three_zones_and_staff_at_an_own_site() {
     let prices = Prices::built_in();
     let plan = plan(three_days(10.0), &prices);
-    let names = |at: usize| plan.sensitivities(&plan.offers[at]).into_iter().map(|it| it.name).collect::<Vec<_>>();
+    let names = |at: usize| plan.sensitivities(&plan.estimates[at]).into_iter().map(|it| it.name).collect::<Vec<_>>();
     assert_eq!(names(0), ["write", "network.between-zones", "retention"]);
     assert_eq!(names(4), ["staff", "server", "uplink"]);
 }
@@ -212,7 +214,7 @@ fn a_missing_price_removes_only_the_totals_that_need_it() {
     let prices = Prices::parse(&others.join("\n")).unwrap();
     let plan = plan(three_days(10.0), &prices);
     assert_eq!(totals(&plan), [None, Some(1047.0), None, None, Some(2647.0)]);
-    assert_eq!(plan.offers[0].missing(), ["network.between-zones"]);
+    assert_eq!(plan.estimates[0].missing(), ["network.between-zones"]);
     assert_eq!(plan.break_evens().len(), 1);
 }
 
@@ -258,7 +260,7 @@ fn a_price_is_old_after_a_year_or_without_a_date() {
 #[test]
 fn two_replicas_get_a_witness_in_the_third_zone_if_one_machine_can_take_all_writes() {
     let prices = Prices::built_in();
-    let cloud = |write, replicas| offer(Choice::Cloud, Workload { replicas, ..three_days(write) }, &prices);
+    let cloud = |write, replicas| estimate(Choice::Cloud, Workload { replicas, ..three_days(write) }, &prices);
     let (two, three) = (cloud(10.0, 2), cloud(10.0, 3));
     assert_eq!((two.size.brokers, two.witness.unwrap().machine, three.witness), (2, "m7g.large", None));
     assert_eq!(two.charges[0].quantity, three.charges[0].quantity);

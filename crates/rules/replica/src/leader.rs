@@ -67,7 +67,7 @@ impl Leader {
         let mut next = Leader::new(self.broker_id, self.first_epoch, partition, now);
         for follower in &mut next.followers {
             let known = self.followers.iter().find(|known| known.broker.id == follower.broker.id);
-            follower.pace = known.map(|known| known.pace).unwrap_or_default();
+            follower.latency = known.map(|known| known.latency).unwrap_or_default();
         }
         next
     }
@@ -88,9 +88,9 @@ impl Leader {
     pub(crate) fn set_isr(&mut self, isr: &[i32]) {
         let is_removed = |id| self.isr.may_contain(id) && !isr.contains(&id);
         for follower in self.followers.iter_mut().filter(|follower| is_removed(follower.broker.id)) {
-            let pace = follower.pace;
+            let latency = follower.latency;
             *follower = RemoteReplica::new(follower.broker, None);
-            follower.pace = pace;
+            follower.latency = latency;
         }
         self.isr = Isr::new(isr.to_vec());
     }
@@ -131,14 +131,14 @@ impl Leader {
         if confirmed + 1 >= self.size_without_slow(settings) {
             // A follower that only catches up delays nobody.
             let is_judged = |follower: &&mut RemoteReplica| {
-                self.isr.may_contain(follower.broker.id) || follower.pace.is_slow(now_ms)
+                self.isr.may_contain(follower.broker.id) || follower.latency.is_slow(now_ms)
             };
             let behind = self
                 .followers
                 .iter_mut()
                 .filter(is_judged)
                 .filter(|follower| follower.end_offset().is_some_and(|end| end < offset));
-            behind.for_each(|follower| follower.pace.fell_behind(offset, now_ms));
+            behind.for_each(|follower| follower.latency.fell_behind(offset, now_ms));
         }
     }
 
@@ -161,7 +161,7 @@ impl Leader {
     /// Returns the followers that stay out of the ISR because they are slow.
     pub(crate) fn slow_followers(&self, now_ms: i64) -> impl Iterator<Item = i32> {
         let slow =
-            self.followers.iter().filter(move |follower| follower.pace.is_slow(now_ms) && !follower.broker.fenced);
+            self.followers.iter().filter(move |follower| follower.latency.is_slow(now_ms) && !follower.broker.fenced);
         slow.map(|follower| follower.broker.id).filter(|id| !self.isr.committed().contains(id))
     }
 
@@ -227,7 +227,7 @@ impl Leader {
             self.followers.iter().filter(|follower| belongs(follower) && !(has_broker && self.is_witness(follower)));
         let mut spare = (caught_up.clone().count() + 1).saturating_sub(self.size_without_slow(settings));
         let stays = move |follower: &&RemoteReplica| {
-            let leaves = spare > 0 && follower.pace.is_slow(now.uptime_ms);
+            let leaves = spare > 0 && follower.latency.is_slow(now.uptime_ms);
             spare -= usize::from(leaves);
             !leaves
         };

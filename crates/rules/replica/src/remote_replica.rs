@@ -3,7 +3,7 @@
 use protocol::ErrorCode;
 
 use crate::isr::REQUEST_LIFETIME_MS;
-use crate::slowness::Pace;
+use crate::slowness::FollowerLatency;
 use crate::{Broker, FollowerFetch, IsrMember, Now, Settings};
 
 /// The last fetch request of a follower in this leader epoch.
@@ -27,13 +27,19 @@ pub(crate) struct RemoteReplica {
     caught_up_ms: Option<i64>,
     /// The time that the follower needed for its last records.
     pub(crate) confirmation_ms: i64,
-    pub(crate) pace: Pace,
+    pub(crate) latency: FollowerLatency,
 }
 
 impl RemoteReplica {
     /// A replica in the ISR counts as caught up when the leader epoch starts.
     pub(crate) fn new(broker: Broker, caught_up_ms: Option<i64>) -> RemoteReplica {
-        RemoteReplica { broker, last_fetch: None, caught_up_ms, confirmation_ms: 0, pace: Pace::default() }
+        RemoteReplica {
+            broker,
+            last_fetch: None,
+            caught_up_ms,
+            confirmation_ms: 0,
+            latency: FollowerLatency::default(),
+        }
     }
 
     /// Returns the end of the follower's log on disk. `None` if it has not fetched in this leader epoch.
@@ -63,7 +69,7 @@ impl RemoteReplica {
         }
         if self.end_offset().is_some_and(|end| fetch.position.offset > end) {
             self.confirmation_ms = self.caught_up_ms.map_or(0, |at_ms| now.uptime_ms - at_ms);
-            self.pace.confirmed(fetch.position.offset, now.uptime_ms, settings);
+            self.latency.confirmed(fetch.position.offset, now.uptime_ms, settings);
         }
         self.caught_up_ms = self.caught_up_ms.max(self.caught_up_by(now, fetch.position.offset));
         self.last_fetch = Some(LastFetch {
@@ -115,7 +121,7 @@ impl RemoteReplica {
     /// Whether the follower is about to join the ISR. The high watermark waits for it. Otherwise the follower could not reach it while
     /// producers keep writing.
     pub(crate) fn is_joining(&self, now: Now, lag_time_max_ms: i64) -> bool {
-        self.is_eligible() && self.caught_up_within(now, lag_time_max_ms) && !self.pace.is_slow(now.uptime_ms)
+        self.is_eligible() && self.caught_up_within(now, lag_time_max_ms) && !self.latency.is_slow(now.uptime_ms)
     }
 
     /// The registration of the broker changed. A new process may have lost records that the previous one had.

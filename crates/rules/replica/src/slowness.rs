@@ -31,14 +31,14 @@ impl Lateness {
 
 /// Whether a follower confirms records as soon as the other followers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Pace {
+pub(crate) struct FollowerLatency {
     /// An offset that a producer awaits and that enough other followers have confirmed, and the time of that confirmation.
     overdue: Option<(i64, i64)>,
     lateness: Lateness,
     probation: Probation,
 }
 
-impl Pace {
+impl FollowerLatency {
     /// Notes that a producer waits only for this follower, unless it is already overdue.
     pub(crate) fn fell_behind(&mut self, offset: i64, now_ms: i64) {
         self.overdue.get_or_insert((offset, now_ms));

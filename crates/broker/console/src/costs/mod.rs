@@ -2,7 +2,7 @@
 
 pub(crate) mod korean;
 
-use plan::{BreakEven, Choice, DEFAULT_REGION, MIB, Offer, OutOfRange, Plan, Prices, Resource, Workload};
+use plan::{BreakEven, Choice, DEFAULT_REGION, Estimate, MIB, OutOfRange, Plan, Prices, Resource, Workload};
 
 use crate::prelude::*;
 use crate::ui::Curve;
@@ -58,7 +58,7 @@ async fn show(cx: Context, input: Form) -> Result<Response> {
                 p { a href=(cx.here().with("write", write).with("read", read)) { (t!(cx, "Use the current traffic of this cluster")) } }
             }
         }
-        @if let Ok(plan) = &plan { (offers(&cx, plan)) (chart(&cx, plan)) (sources(&cx, plan)) }
+        @if let Ok(plan) = &plan { (estimates(&cx, plan)) (chart(&cx, plan)) (sources(&cx, plan)) }
     };
     Ok(Page::new(Section::Costs, title, body).status(error.map_or(StatusCode::OK, |error| error.status)).respond(&cx))
 }
@@ -91,10 +91,10 @@ fn dollars(cx: &Context, amount: f64) -> String {
     format!("${}", cx.count(amount.round() as i128))
 }
 
-fn title(cx: &Context, offer: &Offer) -> Markup {
-    match offer.choice {
+fn title(cx: &Context, estimate: &Estimate) -> Markup {
+    match estimate.choice {
         Choice::Cloud | Choice::CloudOneZone => {
-            tn!(cx, offer.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
+            tn!(cx, estimate.workload.zones, "Yeoul on AWS in {n} zone", "Yeoul on AWS in {n} zones")
         }
         Choice::MskStandard => html! { "Amazon MSK Standard" },
         Choice::MskExpress => html! { "Amazon MSK Express" },
@@ -114,7 +114,7 @@ fn resource(cx: &Context, resource: Resource) -> Markup {
     }
 }
 
-fn offers(cx: &Context, plan: &Plan) -> Markup {
+fn estimates(cx: &Context, plan: &Plan) -> Markup {
     let columns = [
         Column::text(t!(cx, "Choice")),
         Column::text(t!(cx, "Brokers")),
@@ -123,29 +123,29 @@ fn offers(cx: &Context, plan: &Plan) -> Markup {
         Column::number(t!(cx, "Monthly cost")),
     ];
     let rows = html! {
-        @for offer in &plan.offers {
+        @for estimate in &plan.estimates {
             tr {
-                th scope="row" { (title(cx, offer)) }
-                td { (cx.count(offer.size.brokers)) " × " (offer.size.machine) @if let Some(it) = offer.witness { " + " (t!(cx, "a witness on {machine}", machine = it.machine)) } }
-                td.n.lo { @if offer.disk_gib > 0.0 { (cx.bytes((offer.disk_gib * 1024.0 * MIB) as i128)) } @else { "–" } }
-                td.lo { (resource(cx, offer.size.limit)) ", " (cx.percent(offer.size.load)) }
-                td.n { (cx.known(offer.total().map(|total| dollars(cx, total)))) }
+                th scope="row" { (title(cx, estimate)) }
+                td { (cx.count(estimate.size.brokers)) " × " (estimate.size.machine) @if let Some(it) = estimate.witness { " + " (t!(cx, "a witness on {machine}", machine = it.machine)) } }
+                td.n.lo { @if estimate.disk_gib > 0.0 { (cx.bytes((estimate.disk_gib * 1024.0 * MIB) as i128)) } @else { "–" } }
+                td.lo { (resource(cx, estimate.size.limit)) ", " (cx.percent(estimate.size.load)) }
+                td.n { (cx.known(estimate.total().map(|total| dollars(cx, total)))) }
             }
         }
     };
     html! {
         section {
-            @if let Some(offer) = plan.cheapest() { h2 { (t!(cx, "Lowest known total: {choice}", choice = title(cx, offer))) } }
+            @if let Some(estimate) = plan.cheapest() { h2 { (t!(cx, "Lowest known total: {choice}", choice = title(cx, estimate))) } }
             (ui::table("choices", &columns, None, rows))
             ul.effects {
-                @if let Some(offer) = plan.cheapest_safer() {
-                    li { (t!(cx, "Lowest known total that survives the loss of a zone: {choice}", choice = title(cx, offer))) }
+                @if let Some(estimate) = plan.cheapest_safer() {
+                    li { (t!(cx, "Lowest known total that survives the loss of a zone: {choice}", choice = title(cx, estimate))) }
                 }
                 @for text in plan.break_evens().iter().filter_map(|it| break_even(cx, it)) { li { (text) } }
-                @for offer in plan.offers.iter().filter(|offer| offer.total().is_none()) {
-                    li { (t!(cx, "{choice} has no total, because these prices are missing: {items}.", choice = title(cx, offer), items = offer.missing().join(", "))) }
+                @for estimate in plan.estimates.iter().filter(|estimate| estimate.total().is_none()) {
+                    li { (t!(cx, "{choice} has no total, because these prices are missing: {items}.", choice = title(cx, estimate), items = estimate.missing().join(", "))) }
                 }
-                @if plan.offers.iter().any(|offer| offer.witness.is_some()) { li { (t!(cx, "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.")) } }
+                @if plan.estimates.iter().any(|estimate| estimate.witness.is_some()) { li { (t!(cx, "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.")) } }
                 @if plan.lacks_redundancy() { li { (t!(cx, "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.")) } }
                 @if plan.workload.zones == 2 { li { (t!(cx, "The controllers need a third zone to survive the loss of any zone. No total includes it.")) } }
                 li { (t!(cx, "Neither one zone nor own servers at one site survive the loss of a building. Amazon MSK always has 3 replicas in 3 zones here.")) }
@@ -155,9 +155,9 @@ fn offers(cx: &Context, plan: &Plan) -> Markup {
 }
 
 fn break_even(cx: &Context, it: &BreakEven) -> Option<Markup> {
-    let (choice, against, rate) = (title(cx, it.offer), title(cx, it.against), it.write?);
+    let (choice, against, rate) = (title(cx, it.estimate), title(cx, it.against), it.write?);
     Some(html! {
-        @if it.offer.choice.is_managed() && it.saving > 0.0 {
+        @if it.estimate.choice.is_managed() && it.saving > 0.0 {
             b { (t!(cx, "A managed service is cheaper, by {amount} a month.", amount = dollars(cx, it.saving))) } " "
         }
         (t!(cx, "{choice} costs less than {against} from a write rate of {rate} MiB/s.", choice = choice, against = against, rate = cx.rate(rate)))
@@ -170,13 +170,17 @@ fn chart(cx: &Context, plan: &Plan) -> Markup {
     let first = (write.log10().ceil() as i32 - DECADES).max(-1);
     let rate = |step: i32| 10_f64.powf(f64::from(first) + f64::from(step) / f64::from(POINTS_PER_DECADE));
     let mark = Some(write).filter(|write| *write >= rate(0));
-    let curve = |offer: &Offer| {
+    let curve = |estimate: &Estimate| {
         let points =
-            (0..=DECADES * POINTS_PER_DECADE).map(rate).map(|rate| Some((rate, plan.total_at(offer.choice, rate)?)));
-        Some(Curve { label: title(cx, offer), style: offer.choice as usize, points: points.collect::<Option<_>>()? })
+            (0..=DECADES * POINTS_PER_DECADE).map(rate).map(|rate| Some((rate, plan.total_at(estimate.choice, rate)?)));
+        Some(Curve {
+            label: title(cx, estimate),
+            style: estimate.choice as usize,
+            points: points.collect::<Option<_>>()?,
+        })
     };
     let (curves, label) =
-        (Vec::from_iter(plan.offers.iter().filter_map(curve)), t!(cx, "Monthly cost by write rate, in MiB/s"));
+        (Vec::from_iter(plan.estimates.iter().filter_map(curve)), t!(cx, "Monthly cost by write rate, in MiB/s"));
     let tick = |rate: f64| if rate < 1.0 { format!("{rate:.1}") } else { cx.rate(rate) };
     html! {
         section {

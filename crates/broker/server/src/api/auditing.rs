@@ -169,7 +169,7 @@ impl Recording {
         else {
             return self.follow(start());
         };
-        Started::Asking(Box::pin(async move {
+        Started::AwaitingBroker(Box::pin(async move {
             self.trail.room(&origin.principal).await;
             self.unrecorded = Some((origin, exchange));
             self.follow(long_work::run_blocking(start)).done().await

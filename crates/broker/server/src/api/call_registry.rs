@@ -24,7 +24,7 @@ impl Handle for CallRegistryRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let (broker, client) = (Arc::clone(broker), Arc::clone(&call.peer));
         let CallRegistryRequest { method, path, query, body } = self;
-        call.asking(async move {
+        call.awaiting_broker(async move {
             let response = match str::from_utf8(&body) {
                 _ if body.len() > BODY_BYTES_MAX => Response::error(413, "The body of the request exceeds 4 MiB"),
                 _ if path.len() + query.len() > TARGET_BYTES_MAX => Response::error(414, "The URL exceeds 4 KiB"),

@@ -26,7 +26,7 @@ impl Handle for EnvelopeRequest {
             // The body cannot be decoded.
             Ok((_, Started::Done(Done::Close(_)))) => call.done(&refused(ErrorCode::UnsupportedVersion)),
             Ok((key, Started::Done(done))) => call.done(&enclose(key, done)),
-            Ok((key, pending)) => call.working(pending.done().map(move |done| enclose(key, done))),
+            Ok((key, pending)) => call.exclusive(pending.done().map(move |done| enclose(key, done))),
         }
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
         return Ok(call.done(&refused(error)));
     }
     let broker = Arc::clone(broker);
-    Ok(Started::Asking(Box::pin(async move {
+    Ok(Started::AwaitingBroker(Box::pin(async move {
         let answered = answer(&broker, &call.peer, request).await;
         call.respond(&answered.map_or_else(refused, |payload| InspectResponse { error_code: 0, payload }))
     })))

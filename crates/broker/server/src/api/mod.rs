@@ -463,24 +463,24 @@ impl Call {
     }
 
     /// Completes the request when the future returns the response. The requests behind it wait.
-    pub(crate) fn working(self, response: impl FutureResponse) -> Started {
-        Started::Working(self.respond_later(response))
+    pub(crate) fn exclusive(self, response: impl FutureResponse) -> Started {
+        Started::Exclusive(self.respond_later(response))
     }
 
     /// Completes the request when the future returns the response. The request has taken effect, so the requests behind it can start.
-    pub(crate) fn settling(self, response: impl FutureResponse) -> Started {
-        Started::Settling(self.respond_later(response))
+    pub(crate) fn pipelined(self, response: impl FutureResponse) -> Started {
+        Started::Pipelined(self.respond_later(response))
     }
 
-    /// Like [`working`](Call::working), but the request does not count as in progress. For a response that copies the state of
+    /// Like [`exclusive`](Call::exclusive), but the request does not count as in progress. For a response that copies the state of
     /// coordinators, so that a connection has one copy at a time, and for a request that waits for its turn.
-    fn asking(self, response: impl FutureResponse) -> Started {
-        Started::Asking(self.respond_later(response))
+    fn awaiting_broker(self, response: impl FutureResponse) -> Started {
+        Started::AwaitingBroker(self.respond_later(response))
     }
 
-    /// Like [`settling`](Call::settling), for a request that waits for the other members of a group.
-    fn gathering(self, response: impl FutureResponse) -> Started {
-        Started::Gathering(self.respond_later(response))
+    /// Like [`pipelined`](Call::pipelined), for a request that waits for the other members of a group.
+    fn awaiting_group(self, response: impl FutureResponse) -> Started {
+        Started::AwaitingGroup(self.respond_later(response))
     }
 
     fn respond_later(self, response: impl FutureResponse) -> Pending {
@@ -498,7 +498,7 @@ impl Call {
         let counts = !is_forwarded || self.request_bytes > LARGE_REQUEST_BYTES;
         let answer = answer(Arc::clone(broker), self);
         let pending = Box::pin(async move { answer.await.noting(|notes| notes.is_forwarded = is_forwarded) });
-        if counts { Started::Working(pending) } else { Started::Waiting(pending) }
+        if counts { Started::Exclusive(pending) } else { Started::LongPoll(pending) }
     }
 
     /// Encodes the response as a frame.

@@ -45,7 +45,7 @@ pub(super) fn start(broker: &Arc<Broker>, call: Call, mut reader: Reader) -> Res
         return Err(CloseReason(format!("the query of a report has more than {QUERY_BYTES_MAX} bytes")));
     }
     let (broker, caller) = (Arc::clone(broker), call.clone());
-    Ok(call.asking(async move {
+    Ok(call.awaiting_broker(async move {
         match answer(&broker, &caller, request).await {
             Ok(report) => ReportResponse { error_code: 0, report },
             Err(error) => ReportResponse { error_code: error.code(), report: Bytes::new() },

@@ -223,7 +223,7 @@ impl<S: Service> Connection<S> {
         has_ended
     }
 
-    /// Starts requests. A working or waiting request blocks the requests behind it; a settling one does not.
+    /// Starts requests. An exclusive request or a long poll blocks the requests behind it; a pipelined request does not.
     fn start_requests(&mut self, cx: &mut Context<'_>) -> bool {
         let mut progress = false;
         let mut unsent_bytes = self.unsent_bytes();
@@ -294,12 +294,12 @@ impl<S: Service> Connection<S> {
     /// Whether the client decides when the next request can start: it has chosen a wait, or must read its responses.
     fn is_blocked_by_client(&self) -> bool {
         self.outbox.len() >= UNSENT_BYTES_MAX
-            || self.requests.back().is_some_and(Request::is_waiting)
+            || self.requests.back().is_some_and(Request::is_long_poll)
             || self.is_blocked_by_group()
     }
 
     fn is_blocked_by_group(&self) -> bool {
-        self.requests.front().is_some_and(Request::is_gathering)
+        self.requests.front().is_some_and(Request::is_awaiting_group)
             && (self.requests.len() == IN_FLIGHT_MAX || self.unsent_bytes() >= UNSENT_BYTES_MAX)
     }
 
@@ -311,8 +311,8 @@ impl<S: Service> Connection<S> {
     /// Ends waits that the client has given up, or that keep memory from others.
     fn hurry(&mut self) -> Result<bool, Ended> {
         // A group cannot respond early. The requests that have started behind it have taken effect, unless the last one is still at work.
-        let is_gathering = self.requests.front().is_some_and(Request::is_gathering);
-        if is_gathering && self.read_closed && !self.requests.back().is_some_and(Request::blocks_others) {
+        let is_awaiting_group = self.requests.front().is_some_and(Request::is_awaiting_group);
+        if is_awaiting_group && self.read_closed && !self.requests.back().is_some_and(Request::blocks_others) {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         // The connection could not notice if its client left.
@@ -321,7 +321,7 @@ impl<S: Service> Connection<S> {
                 "too many requests wait behind a JoinGroup or SyncGroup".to_owned(),
             )));
         }
-        let is_hurried = self.requests.back().is_some_and(Request::is_waiting)
+        let is_hurried = self.requests.back().is_some_and(Request::is_long_poll)
             && (self.read_closed || self.state.take_hurry() || self.queued_bytes() >= READ_AHEAD_BYTES_MAX);
         let was_hurried = self.peer.is_hurried.swap(is_hurried, Ordering::Relaxed);
         Ok(is_hurried && !was_hurried)
@@ -329,7 +329,7 @@ impl<S: Service> Connection<S> {
 
     /// Publishes the memory that the connection holds at its client's pace.
     fn note_parked(&self) {
-        let is_stuck = self.requests.front().is_some_and(Request::is_gathering)
+        let is_stuck = self.requests.front().is_some_and(Request::is_awaiting_group)
             || self.awaited_result_bytes.is_some_and(|bytes| self.is_huge(bytes));
         let mut held_bytes = self.unsent.iter().map(|unsent| unsent.results.units()).sum();
         if is_stuck || self.is_blocked_by_client() {

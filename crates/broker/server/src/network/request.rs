@@ -17,10 +17,10 @@ enum Stage {
 /// The effect of a pending request on its connection. [`Started`] describes the kinds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    Settling,
-    Gathering,
-    Working,
-    Waiting,
+    Pipelined,
+    AwaitingGroup,
+    Exclusive,
+    LongPoll,
 }
 
 pub(super) struct Request<T> {
@@ -45,15 +45,17 @@ impl<T> Request<T> {
         results: Charge,
         limits: &Limits,
     ) -> Request<T> {
-        let work = matches!(started, Started::Working(_)).then(|| Charge::of(&limits.requests, 1));
+        let work = matches!(started, Started::Exclusive(_)).then(|| Charge::of(&limits.requests, 1));
         let (kind, stage) = match started {
-            Started::Done(done) => (Kind::Settling, Stage::Done(done)),
-            Started::Settling(pending) => (Kind::Settling, Stage::Pending(pending)),
-            Started::Gathering(pending) => (Kind::Gathering, Stage::Pending(pending)),
-            Started::Working(pending) | Started::Asking(pending) => (Kind::Working, Stage::Pending(pending)),
-            Started::Waiting(pending) => (Kind::Waiting, Stage::Pending(pending)),
+            Started::Done(done) => (Kind::Pipelined, Stage::Done(done)),
+            Started::Pipelined(pending) => (Kind::Pipelined, Stage::Pending(pending)),
+            Started::AwaitingGroup(pending) => (Kind::AwaitingGroup, Stage::Pending(pending)),
+            Started::Exclusive(pending) | Started::AwaitingBroker(pending) => {
+                (Kind::Exclusive, Stage::Pending(pending))
+            }
+            Started::LongPoll(pending) => (Kind::LongPoll, Stage::Pending(pending)),
         };
-        if matches!(kind, Kind::Gathering | Kind::Waiting) {
+        if matches!(kind, Kind::AwaitingGroup | Kind::LongPoll) {
             bytes.resize(0);
         }
         let mut request = Request { stage, kind, ticket, timing, work, bytes, results };
@@ -77,7 +79,7 @@ impl<T> Request<T> {
             Stage::Done(Done::Replicating(replicating)) => {
                 self.bytes.reduce(replicating.appended_bytes);
                 self.results.resize(replicating.result_bytes);
-                self.kind = Kind::Settling;
+                self.kind = Kind::Pipelined;
                 Stage::Pending(replicating.response)
             }
             Stage::Done(done) => {
@@ -94,15 +96,15 @@ impl<T> Request<T> {
 
     /// Whether the requests behind this one must wait.
     pub(super) fn blocks_others(&self) -> bool {
-        !self.is_done() && matches!(self.kind, Kind::Working | Kind::Waiting)
+        !self.is_done() && matches!(self.kind, Kind::Exclusive | Kind::LongPoll)
     }
 
-    pub(super) fn is_waiting(&self) -> bool {
-        !self.is_done() && self.kind == Kind::Waiting
+    pub(super) fn is_long_poll(&self) -> bool {
+        !self.is_done() && self.kind == Kind::LongPoll
     }
 
-    pub(super) fn is_gathering(&self) -> bool {
-        !self.is_done() && self.kind == Kind::Gathering
+    pub(super) fn is_awaiting_group(&self) -> bool {
+        !self.is_done() && self.kind == Kind::AwaitingGroup
     }
 
     /// Returns the size of the response, or 0 while it is unknown.

@@ -66,17 +66,17 @@ pub enum Started {
     /// The request is done.
     Done(Done),
     /// The request has taken effect and waits, for example for a flush. The requests behind it can start.
-    Settling(Pending),
-    /// Like `Settling`, but the request waits for the other members of a group, perhaps for long. It ends when its client leaves.
-    Gathering(Pending),
+    Pipelined(Pending),
+    /// Like `Pipelined`, but the request waits for the other members of a group, perhaps for long. It ends when its client leaves.
+    AwaitingGroup(Pending),
     /// The requests behind it wait until it is done.
-    Working(Pending),
-    /// Like `Working`, but the request waits for other brokers. It keeps its memory. It does not count as in progress, because those
+    Exclusive(Pending),
+    /// Like `Exclusive`, but the request waits for other brokers. It keeps its memory. It does not count as in progress, because those
     /// brokers can need this broker to read their requests.
-    Asking(Pending),
-    /// Like `Working`, but the request waits for other clients, perhaps for long. It does not count as in progress, and keeps no part of
+    AwaitingBroker(Pending),
+    /// Like `Exclusive`, but the request waits for other clients, perhaps for long. It does not count as in progress, and keeps no part of
     /// its frame. A wait for records must end with [`Peer::hurried`].
-    Waiting(Pending),
+    LongPoll(Pending),
 }
 
 impl Started {
@@ -84,11 +84,11 @@ impl Started {
     pub(crate) async fn done(self) -> Done {
         match self {
             Started::Done(done) => done,
-            Started::Settling(pending)
-            | Started::Gathering(pending)
-            | Started::Working(pending)
-            | Started::Asking(pending)
-            | Started::Waiting(pending) => pending.await,
+            Started::Pipelined(pending)
+            | Started::AwaitingGroup(pending)
+            | Started::Exclusive(pending)
+            | Started::AwaitingBroker(pending)
+            | Started::LongPoll(pending) => pending.await,
         }
     }
 
@@ -96,11 +96,11 @@ impl Started {
     pub(crate) fn map_pending(self, map: impl FnOnce(Pending) -> Pending) -> Started {
         match self {
             Started::Done(done) => Started::Done(done),
-            Started::Settling(pending) => Started::Settling(map(pending)),
-            Started::Gathering(pending) => Started::Gathering(map(pending)),
-            Started::Working(pending) => Started::Working(map(pending)),
-            Started::Asking(pending) => Started::Asking(map(pending)),
-            Started::Waiting(pending) => Started::Waiting(map(pending)),
+            Started::Pipelined(pending) => Started::Pipelined(map(pending)),
+            Started::AwaitingGroup(pending) => Started::AwaitingGroup(map(pending)),
+            Started::Exclusive(pending) => Started::Exclusive(map(pending)),
+            Started::AwaitingBroker(pending) => Started::AwaitingBroker(map(pending)),
+            Started::LongPoll(pending) => Started::LongPoll(map(pending)),
         }
     }
 }

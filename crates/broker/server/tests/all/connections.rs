@@ -79,15 +79,15 @@ impl Echo {
                     echoed(&echo)
                 });
                 match frame[0] {
-                    b's' => Started::Settling(pending),
-                    b'g' => Started::Gathering(pending),
-                    b'w' => Started::Working(pending),
+                    b's' => Started::Pipelined(pending),
+                    b'g' => Started::AwaitingGroup(pending),
+                    b'w' => Started::Exclusive(pending),
                     b'r' => {
                         let replicating =
                             Replicating { response: pending, appended_bytes: frame.len(), result_bytes: 0 };
-                        Started::Working(Box::pin(async { Done::Replicating(replicating) }))
+                        Started::Exclusive(Box::pin(async { Done::Replicating(replicating) }))
                     }
-                    _ => Started::Waiting(pending),
+                    _ => Started::LongPoll(pending),
                 }
             }
             b'q' => Started::Done(Done::NoResponse),
@@ -172,7 +172,7 @@ async fn receive(stream: &mut DuplexStream) -> Option<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn requests_behind_a_settling_one_start_and_are_answered_in_order() {
+async fn requests_behind_a_pipelined_one_start_and_are_answered_in_order() {
     let running = run(1 << 20);
     let mut client = running.connect().await;
     for body in [&b"s1"[..], b"s2", b"a3"] {
@@ -274,7 +274,7 @@ async fn a_request_above_the_memory_budget_waits_for_another_one() {
 async fn a_request_above_the_limit_for_requests_in_progress_waits() {
     let running = run_bounded(1 << 20, 2);
     let mut clients = Vec::new();
-    // Waiting and settling requests do not count as in progress.
+    // Long polls and pipelined requests do not count as in progress.
     for body in [&b"o1"[..], b"o2", b"s3", b"s4", b"w5", b"w6"] {
         let mut client = running.connect().await;
         send(&mut client, body).await;
@@ -542,7 +542,7 @@ async fn a_client_that_exhausts_a_budget_is_reported_and_stops_neither_other_cli
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_could_not_notice_the_end_of_its_client_behind_a_gathering_request_is_closed() {
+async fn a_connection_that_could_not_notice_the_end_of_its_client_behind_a_wait_for_a_group_is_closed() {
     let running = run(64 << 20);
     let mut client = running.connect().await;
     send(&mut client, b"g").await;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use object_store::buffered::BufWriter;
-use store::paced::PacedFile;
+use store::throttled::ThrottledFile;
 use tokio::io::AsyncWriteExt;
 
 use crate::error::{LakeError, Result};
@@ -10,7 +10,7 @@ use crate::error::{LakeError, Result};
 /// No reader sees the file before [`Upload::finish`].
 pub enum Upload {
     Bucket(Box<BufWriter>),
-    Directory(PacedFile),
+    Directory(ThrottledFile),
 }
 
 impl Upload {

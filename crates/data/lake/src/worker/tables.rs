@@ -275,7 +275,7 @@ impl Tables {
     async fn admit(&mut self, declarations: &str) -> Result<()> {
         let Some(admission) = Admission::begin(&mut self.records.columns, declarations) else { return Ok(()) };
         warn!("the table gets new rows after the lake has searched all its files for the newly declared fields");
-        self.write_paced().await?;
+        self.write_throttled().await?;
         let Maintained { writer, staged, columns, .. } = &mut self.records;
         for file in writer.table.files().map(|file| &**file).chain(&*staged) {
             let _permit = self.shared.large_merges.acquire().await;
@@ -379,10 +379,10 @@ impl Tables {
         staged.iter().map(|file| file.bytes as usize).chain(open.as_ref().map(FileWriter::bytes)).sum()
     }
 
-    /// Writes the staged rows before their commit, at a pace that suits a broker on the same disk.
-    pub async fn write_paced(&mut self) -> Result<()> {
+    /// Writes the staged rows before their commit, at a rate that suits a broker on the same disk.
+    pub async fn write_throttled(&mut self) -> Result<()> {
         self.records.close_file()?;
-        self.records.writer.write_paced().await
+        self.records.writer.write_throttled().await
     }
 
     /// Commits the staged rows and the progress after them.

@@ -69,7 +69,7 @@ async fn a_failed_write_is_a_conflict_only_for_a_writer_with_a_successor() {
     std::fs::write(directory.folder.path().join("t").join(names::DATA), "").unwrap();
     for (writer, has_successor) in [(&mut old, true), (&mut new, false)] {
         writer.add_file(FileWriter::new(&Schema::of_records()).unwrap()).unwrap();
-        assert_eq!(matches!(writer.write_paced().await.unwrap_err(), LakeError::Conflict), has_successor);
+        assert_eq!(matches!(writer.write_throttled().await.unwrap_err(), LakeError::Conflict), has_successor);
         writer.add_file(FileWriter::new(&Schema::of_records()).unwrap()).unwrap();
         assert_eq!(matches!(writer.commit(0).await.unwrap_err(), LakeError::Conflict), has_successor);
     }

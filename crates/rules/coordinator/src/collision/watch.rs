@@ -10,7 +10,7 @@ use super::profile::{Difference, Profile, fingerprint};
 /// A clear difference must last this long, so that a member can hand its work to its successor.
 const CLEAR_MS: i64 = 3_000;
 const MINUTE_MS: i64 = 60_000;
-/// The time between two reviews while a clear difference waits for its proof.
+/// The time between two reviews while a clear difference waits for its confirmation.
 const SOON_MS: i64 = 1_000;
 /// The longest time between two reviews. It also limits the delay of a changed setting.
 const LATER_MS: i64 = 10_000;

@@ -173,7 +173,7 @@ impl ConsumerGroup {
         if configured.is_some() || (!has_news && self.is_stable() && !self.has_unresolved_regex()) {
             return configured_ms;
         }
-        self.pace.short_interval_ms(has_news, configured_ms, caller, context)
+        self.timing.short_interval_ms(has_news, configured_ms, caller, context)
     }
 }
 

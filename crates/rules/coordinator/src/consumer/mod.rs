@@ -47,7 +47,7 @@ use crate::collision::TOPICS_MAX;
 use crate::context::Context;
 use crate::counts::Sign;
 use crate::kind::AnyGroup;
-use crate::pace::Pace;
+use crate::rebalance_timing::RebalanceTiming;
 use crate::rejection::check_static_member;
 use crate::sessions::Sessions;
 use crate::withholding::Withholding;
@@ -69,7 +69,7 @@ pub(crate) struct ConsumerGroup {
     resolutions: BTreeMap<Arc<str>, Resolution>,
     /// The version of the catalog for which the stored metadata hash is correct.
     hashed_version: Option<u64>,
-    pace: Pace,
+    timing: RebalanceTiming,
     withholding: Withholding,
     /// A group epoch whose target assignment is too large for the log.
     oversized_epoch: Option<i32>,
@@ -89,7 +89,7 @@ impl ConsumerGroup {
             index: Index::default(),
             resolutions: BTreeMap::new(),
             hashed_version: None,
-            pace: Pace::new(context),
+            timing: RebalanceTiming::new(context),
             withholding: Withholding::default(),
             oversized_epoch: None,
             interrupted_rebalance: None,
@@ -129,7 +129,7 @@ impl ConsumerGroup {
         if self.state() != state {
             self.state_since_ms = Some(context.now.wall_ms);
         }
-        self.pace.note_record(context);
+        self.timing.note_record(context);
         context.append(Record::Consumer(self.id.clone(), record));
     }
 

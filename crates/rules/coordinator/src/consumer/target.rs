@@ -27,7 +27,7 @@ impl ConsumerGroup {
         let metadata_hash = self.metadata_hash(context);
         self.write(ConsumerRecord::GroupEpoch(Some(ConsumerGroupMetadataValue { epoch, metadata_hash })), context);
         self.hashed_version = Some(context.catalog.version);
-        self.pace.note_epoch(context);
+        self.timing.note_epoch(context);
     }
 
     /// Starts a rebalance if a crash has kept the records of members, but not the group epoch that followed them.
@@ -88,7 +88,7 @@ impl ConsumerGroup {
         let interval_ms = own_interval_ms.unwrap_or(settings.assignment_interval_ms);
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
         let is_configured = own_interval_ms.is_some() || settings.is_assignment_interval_set;
-        self.pace.may_assign(assigned_at_ms, interval_ms, is_configured, context)
+        self.timing.may_assign(assigned_at_ms, interval_ms, is_configured, context)
     }
 
     fn assign(&mut self, context: &mut Context) {

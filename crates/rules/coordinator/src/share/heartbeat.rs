@@ -234,7 +234,7 @@ impl ShareGroup {
         let is_waiting = self.is_assigning() || self.initialized_version != Some(context.catalog.version);
         match context.catalog.group_config(&self.id, SHARE_HEARTBEAT_INTERVAL_MS) {
             Some(own_ms) => own_ms,
-            None if is_waiting => self.pace.short_interval_ms(false, default_ms, caller, context),
+            None if is_waiting => self.timing.short_interval_ms(false, default_ms, caller, context),
             None => default_ms,
         }
     }

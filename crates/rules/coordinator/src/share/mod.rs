@@ -38,7 +38,7 @@ use crate::collision::TOPICS_MAX;
 use crate::context::Context;
 use crate::counts::{Counts, Sign};
 use crate::kind::AnyGroup;
-use crate::pace::Pace;
+use crate::rebalance_timing::RebalanceTiming;
 use crate::sessions::Sessions;
 use crate::{GroupSummary, GroupType, LiveGroups, Rebalance, Record, Rejection};
 
@@ -51,7 +51,7 @@ pub(crate) struct ShareGroup {
     /// The members that subscribe to each topic.
     topics: Counts<String>,
     sessions: Sessions,
-    pace: Pace,
+    timing: RebalanceTiming,
     attempts: Attempts,
     /// The version of the catalog for which the stored metadata hash is correct.
     hashed_version: Option<u64>,
@@ -101,7 +101,7 @@ impl ShareGroup {
             id,
             saved: SavedShareGroup::default(),
             topics: Counts::default(),
-            pace: Pace::new(context),
+            timing: RebalanceTiming::new(context),
             attempts: Attempts::default(),
             hashed_version: None,
             initialized_version: None,
@@ -145,7 +145,7 @@ impl ShareGroup {
         if self.is_empty() != was_empty {
             self.state_since_ms = Some(context.now.wall_ms);
         }
-        self.pace.note_record(context);
+        self.timing.note_record(context);
         context.append(Record::Share(self.id.clone(), record));
     }
 

@@ -18,7 +18,7 @@ impl ShareGroup {
     /// Starts a rebalance.
     pub(super) fn rebalance(&mut self, rebalance: Rebalance, context: &mut Context) {
         self.next_epoch(context);
-        self.pace.note_epoch(context);
+        self.timing.note_epoch(context);
         self.last_rebalance = Some(context.report_rebalance(&self.id, GroupType::Share, rebalance));
     }
 
@@ -81,7 +81,7 @@ impl ShareGroup {
         let interval_ms = own_interval_ms.unwrap_or(settings.assignment_interval_ms);
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
         let is_configured = own_interval_ms.is_some() || settings.is_assignment_interval_set;
-        self.pace.may_assign(assigned_at_ms, interval_ms, is_configured, context)
+        self.timing.may_assign(assigned_at_ms, interval_ms, is_configured, context)
     }
 
     fn assign(&mut self, context: &mut Context) {

@@ -159,7 +159,7 @@ impl StreamsGroup {
             member_id: id.to_string(),
             member_epoch: self.saved.assignment(id).epoch,
             heartbeat_interval_ms: if is_busy {
-                self.pace.short_interval_ms(has_news, configured_ms, caller, context)
+                self.timing.short_interval_ms(has_news, configured_ms, caller, context)
             } else {
                 configured_ms
             },

@@ -49,7 +49,7 @@ use crate::catalog::Catalog;
 use crate::context::Context;
 use crate::counts::Sign;
 use crate::kind::AnyGroup;
-use crate::pace::Pace;
+use crate::rebalance_timing::RebalanceTiming;
 use crate::sessions::Sessions;
 use crate::{GroupCoordinatorState, GroupSummary, GroupType, LiveGroups, Rebalance, Record, Timer};
 
@@ -66,7 +66,7 @@ pub(crate) struct StreamsGroup {
     saved: SavedStreamsGroup,
     index: Index,
     sessions: Sessions,
-    pace: Pace,
+    timing: RebalanceTiming,
     /// `None` until the first heartbeat.
     plan: Option<Plan>,
     task_offsets: BTreeMap<Arc<str>, TaskOffsets>,
@@ -90,7 +90,7 @@ impl StreamsGroup {
             id,
             saved: SavedStreamsGroup::default(),
             index: Index::default(),
-            pace: Pace::new(context),
+            timing: RebalanceTiming::new(context),
             plan: None,
             task_offsets: BTreeMap::new(),
             is_delayed: false,
@@ -138,7 +138,7 @@ impl StreamsGroup {
         if self.state() != state {
             self.state_since_ms = Some(context.now.wall_ms);
         }
-        self.pace.note_record(context);
+        self.timing.note_record(context);
         context.append(Record::Streams(self.id.clone(), record));
     }
 

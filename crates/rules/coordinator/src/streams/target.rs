@@ -31,7 +31,7 @@ impl LiveGroups {
     pub(crate) fn streams_delay_ended(&mut self, group_id: &str, context: &mut Context) {
         if let Some(group) = self.streams_groups.get_mut(group_id) {
             group.is_delayed = false;
-            group.pace.note_record(context);
+            group.timing.note_record(context);
             group.update_target(context);
         }
     }
@@ -94,7 +94,7 @@ impl StreamsGroup {
     pub(super) fn next_epoch(&mut self, value: StreamsGroupMetadataValue, rebalance: Rebalance, context: &mut Context) {
         let epoch = self.saved.group_epoch().saturating_add(1);
         self.write(StreamsRecord::GroupEpoch(Some(StreamsGroupMetadataValue { epoch, ..value })), context);
-        self.pace.note_epoch(context);
+        self.timing.note_epoch(context);
         self.last_rebalance = Some(context.report_rebalance(&self.id, GroupType::Streams, rebalance));
     }
 
@@ -117,7 +117,7 @@ impl StreamsGroup {
         }
         let (interval_ms, is_configured) = GroupSettings::of(&self.id, context).assignment_interval_ms();
         let assigned_at_ms = self.saved.assignment_epoch.as_ref().map_or(0, |value| value.assignment_timestamp);
-        if !self.pace.may_assign(assigned_at_ms, interval_ms, is_configured, context) {
+        if !self.timing.may_assign(assigned_at_ms, interval_ms, is_configured, context) {
             return Some("assignment interval");
         }
         self.assign(context);

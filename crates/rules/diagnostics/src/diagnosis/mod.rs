@@ -229,7 +229,7 @@ impl GroupPartition {
 
     /// Returns the latest time at which the group can have reached its committed offset. Some clients commit the same offset again.
     fn reached_ms(&self) -> Option<i64> {
-        self.pace.map(|pace| pace.reached_ms)
+        self.commit_rate.map(|commit_rate| commit_rate.reached_ms)
     }
 
     /// Whether there are unread messages, and the committed offset does not advance.
@@ -296,21 +296,21 @@ impl Group {
         self.partitions().map(|(_, read)| read).filter(move |read| read.member == Some(member))
     }
 
-    /// Returns the average pace of the members with a backlog. The other members read only as fast as producers write.
+    /// Returns the average rate of the members with a backlog. The other members read only as fast as producers write.
     fn member_per_second(&self) -> Option<f64> {
         if self.group_type == GroupType::Share || self.members.is_empty() {
             return Some(self.progress.consumed_per_second? / self.members.len().max(1) as f64)
                 .filter(|rate| *rate > 0.0);
         }
-        let mut paces = vec![(0.0, false); self.members.len()];
+        let mut rates = vec![(0.0, false); self.members.len()];
         for (_, read) in self.partitions() {
-            if let Some((rate, has_backlog)) = read.member.and_then(|member| paces.get_mut(member as usize)) {
+            if let Some((rate, has_backlog)) = read.member.and_then(|member| rates.get_mut(member as usize)) {
                 *rate += read.consumed_per_second.unwrap_or(0.0);
                 *has_backlog |= read.lag.is_behind();
             }
         }
-        paces.retain(|(rate, has_backlog)| *has_backlog && *rate > 0.0);
-        (!paces.is_empty()).then(|| paces.iter().map(|(rate, _)| rate).sum::<f64>() / paces.len() as f64)
+        rates.retain(|(rate, has_backlog)| *has_backlog && *rate > 0.0);
+        (!rates.is_empty()).then(|| rates.iter().map(|(rate, _)| rate).sum::<f64>() / rates.len() as f64)
     }
 
     /// Returns the direction in which the number of unread messages moves.

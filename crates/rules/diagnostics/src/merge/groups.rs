@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use super::Cursor;
-use super::pace::{Observation, Pace};
+use super::commit_rate::{CommitRate, Observation};
 use crate::group::LagHistory;
 use crate::topic::distance;
 use crate::{
@@ -193,9 +193,9 @@ fn draft_partition(
     };
     let earlier = before
         .filter(|before| !was_skipped(before))
-        .and_then(|before| Some((before.pace?, before.consumed_per_second)));
+        .and_then(|before| Some((before.commit_rate?, before.consumed_per_second)));
     let was_idle = before.is_some_and(|before| before.lag.ms() == Some(0));
-    let pace = claim.commit.map(|commit| Pace::next(earlier, commit, was_idle, at));
+    let commit_rate = claim.commit.map(|commit| CommitRate::next(earlier, commit, was_idle, at));
     let offsets = claim.commit.zip(partition.log);
     let position = offsets.map(|(commit, log)| commit.offset.max(log.first_offset));
     let reads_from = position.map(|position| match claim.member {
@@ -208,7 +208,7 @@ fn draft_partition(
         partition: claim.partition,
         lag: Lag::Unknown { reason: Reason::NotMeasuredYet },
         messages_behind: offsets.map(|(commit, log)| distance(commit.offset, log.next_offset)),
-        consumed_per_second: pace.and_then(|(_, rate)| rate),
+        consumed_per_second: commit_rate.and_then(|(_, rate)| rate),
         produced_per_second: partition.traffic.map(|traffic| traffic.messages_per_second),
         committed_offset: claim.commit.map(|commit| commit.offset),
         start_offset: claim.share.and_then(|share| share.start_offset),
@@ -217,7 +217,7 @@ fn draft_partition(
         reads_from,
         reads_from_disk: reads_from.map(|source| source > ReadSource::PageCache),
         member: claim.member,
-        pace: pace.map(|(pace, _)| pace),
+        commit_rate: commit_rate.map(|(commit_rate, _)| commit_rate),
         position: position.unwrap_or(-1),
         lookup: Lookup::Skipped,
         first_unread: None,

@@ -1,9 +1,9 @@
 //! Merges the readings of the brokers and the previous sample into the next sample.
 
 mod brokers;
+mod commit_rate;
 mod disks;
 mod groups;
-mod pace;
 mod progress;
 #[cfg(test)]
 mod tests;
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use brokers::BrokerHistories;
+pub(crate) use commit_rate::CommitRate;
 use groups::DraftGroup;
-pub(crate) use pace::Pace;
 use progress::Question;
 
 use crate::{

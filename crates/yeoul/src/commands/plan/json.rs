@@ -1,6 +1,6 @@
 //! A plan as JSON. Pure.
 
-use plan::{BreakEven, Charge, Offer, Plan, Price, Sensitivity};
+use plan::{BreakEven, Charge, Estimate, Plan, Price, Sensitivity};
 use serde_json::{Value, json};
 
 use super::text::{UNPRICED, assumptions, warnings};
@@ -22,8 +22,8 @@ pub fn report(plan: &Plan, today: &str) -> Value {
             "networkOutMibPerSecond": demand.network_out, "cpus": demand.cpus, "memoryGib": demand.memory_gib,
             "storedGib": demand.stored_gib,
         },
-        "choices": Vec::from_iter(plan.offers.iter().map(|offer| choice(plan, offer))),
-        "cheapest": plan.cheapest().map(|offer| offer.choice.id()),
+        "choices": Vec::from_iter(plan.estimates.iter().map(|estimate| choice(plan, estimate))),
+        "cheapest": plan.cheapest().map(|estimate| estimate.choice.id()),
         "breakEven": Vec::from_iter(plan.break_evens().iter().map(break_even)),
         "prices": Vec::from_iter(plan.prices().into_iter().map(|it| price(it, today))),
         "warnings": warnings(plan),
@@ -36,25 +36,25 @@ fn cents(dollars: f64) -> f64 {
     (dollars * 100.0).round() / 100.0
 }
 
-fn choice(plan: &Plan, offer: &Offer) -> Value {
+fn choice(plan: &Plan, estimate: &Estimate) -> Value {
     let charge = |it: &Charge| json!({ "item": it.item, "quantity": it.quantity, "dollars": it.dollars().map(cents) });
     let sensitivity =
         |it: &Sensitivity| json!({ "name": it.name, "isPrice": it.is_price, "dollars": cents(it.dollars) });
     json!({
-        "choice": offer.choice.id(), "zones": offer.workload.zones, "replicas": offer.workload.replicas,
-        "machine": offer.size.machine, "brokers": offer.size.brokers, "diskGib": offer.disk_gib,
-        "witness": offer.witness.map(|it| json!({ "machine": it.machine, "diskGib": it.disk_gib })),
-        "betweenZonesMibPerSecond": offer.workload.zone_traffic(),
-        "limit": offer.size.limit.name(), "load": offer.size.load, "survivesAZone": offer.survives_a_zone(),
-        "charges": Vec::from_iter(offer.charges.iter().map(charge)),
-        "total": offer.total().map(cents),
-        "missingPrices": offer.missing(),
-        "sensitivities": Vec::from_iter(plan.sensitivities(offer).iter().map(sensitivity)),
+        "choice": estimate.choice.id(), "zones": estimate.workload.zones, "replicas": estimate.workload.replicas,
+        "machine": estimate.size.machine, "brokers": estimate.size.brokers, "diskGib": estimate.disk_gib,
+        "witness": estimate.witness.map(|it| json!({ "machine": it.machine, "diskGib": it.disk_gib })),
+        "betweenZonesMibPerSecond": estimate.workload.zone_traffic(),
+        "limit": estimate.size.limit.name(), "load": estimate.size.load, "survivesAZone": estimate.survives_a_zone(),
+        "charges": Vec::from_iter(estimate.charges.iter().map(charge)),
+        "total": estimate.total().map(cents),
+        "missingPrices": estimate.missing(),
+        "sensitivities": Vec::from_iter(plan.sensitivities(estimate).iter().map(sensitivity)),
     })
 }
 
 fn break_even(it: &BreakEven) -> Value {
-    json!({ "choice": it.offer.choice.id(), "against": it.against.choice.id(), "saving": cents(it.saving), "writeMibPerSecond": it.write })
+    json!({ "choice": it.estimate.choice.id(), "against": it.against.choice.id(), "saving": cents(it.saving), "writeMibPerSecond": it.write })
 }
 
 fn price(it: &Price, today: &str) -> Value {

@@ -1,7 +1,7 @@
 //! A plan as tables and sentences. Pure.
 
 use plan::{
-    BreakEven, Choice, MIB, Offer, Part, Plan, Price, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX, Witness,
+    BreakEven, Choice, Estimate, MIB, Part, Plan, Price, SENSITIVITY_STEP, Sensitivity, WRITE_SEARCHED_MAX, Witness,
 };
 use yeoul_tools::terminal::columns::{MISSING, aligned};
 use yeoul_tools::terminal::units::{counted, size, span};
@@ -19,10 +19,10 @@ pub fn report(plan: &Plan, today: &str) -> String {
     let step = format!("Dollars a month more if an input or a price grows by {:.0} %:", SENSITIVITY_STEP * 100.0);
     let sections = [
         inputs(plan),
-        aligned(["CHOICE", "BROKERS", "DISKS", "BETWEEN-ZONES", "FIRST-LIMIT"], plan.offers.iter().map(size_row)),
+        aligned(["CHOICE", "BROKERS", "DISKS", "BETWEEN-ZONES", "FIRST-LIMIT"], plan.estimates.iter().map(size_row)),
         costs(plan),
         verdicts(plan).into_iter().chain(warnings(plan)).map(|line| line + "\n").collect(),
-        list(&step, plan.offers.iter().filter_map(|offer| sensitivities(plan, offer))),
+        list(&step, plan.estimates.iter().filter_map(|estimate| sensitivities(plan, estimate))),
         aligned(
             ["PRICE", "DOLLARS", "FOR", "DATE", "SOURCE"],
             plan.prices().into_iter().map(|it| price_row(it, today)),
@@ -49,10 +49,10 @@ fn dollars(amount: f64) -> String {
     digits
 }
 
-fn name(offer: &Offer) -> String {
-    match offer.choice {
+fn name(estimate: &Estimate) -> String {
+    match estimate.choice {
         Choice::Cloud | Choice::CloudOneZone => {
-            format!("Yeoul on AWS in {}", counted(offer.workload.zones as usize, "zone"))
+            format!("Yeoul on AWS in {}", counted(estimate.workload.zones as usize, "zone"))
         }
         Choice::MskStandard => "Amazon MSK Standard".to_owned(),
         Choice::MskExpress => "Amazon MSK Express".to_owned(),
@@ -79,53 +79,53 @@ fn inputs(plan: &Plan) -> String {
     )
 }
 
-fn size_row(offer: &Offer) -> Vec<String> {
-    let brokers = offer.size.brokers;
-    let disk = size((offer.disk_gib / brokers as f64 * 1024.0 * MIB) as u64);
+fn size_row(estimate: &Estimate) -> Vec<String> {
+    let brokers = estimate.size.brokers;
+    let disk = size((estimate.disk_gib / brokers as f64 * 1024.0 * MIB) as u64);
     let of_witness = |it: Witness| {
         (format!(" + witness {}", it.machine), format!(" + {}", size((it.disk_gib * 1024.0 * MIB) as u64)))
     };
-    let (witness, witness_disk) = offer.witness.map(of_witness).unwrap_or_default();
+    let (witness, witness_disk) = estimate.witness.map(of_witness).unwrap_or_default();
     vec![
-        name(offer),
-        format!("{brokers} x {}{witness}", offer.size.machine),
-        if offer.disk_gib > 0.0 { format!("{brokers} x {disk}{witness_disk}") } else { MISSING.to_owned() },
-        if offer.workload.zones > 1 { rate(offer.workload.zone_traffic()) } else { MISSING.to_owned() },
-        format!("{}, {:.0} % used", offer.size.limit.name(), offer.size.load * 100.0),
+        name(estimate),
+        format!("{brokers} x {}{witness}", estimate.size.machine),
+        if estimate.disk_gib > 0.0 { format!("{brokers} x {disk}{witness_disk}") } else { MISSING.to_owned() },
+        if estimate.workload.zones > 1 { rate(estimate.workload.zone_traffic()) } else { MISSING.to_owned() },
+        format!("{}, {:.0} % used", estimate.size.limit.name(), estimate.size.load * 100.0),
     ]
 }
 
 fn costs(plan: &Plan) -> String {
     let right = |text: &str| format!("{text:>10}");
-    let row = |offer: &Offer| {
-        let parts = [Part::Machines, Part::Storage, Part::Traffic, Part::Site].map(|part| offer.subtotal(part));
+    let row = |estimate: &Estimate| {
+        let parts = [Part::Machines, Part::Storage, Part::Traffic, Part::Site].map(|part| estimate.subtotal(part));
         let cell = |amount: Option<f64>| right(&amount.map_or_else(|| "no price".to_owned(), dollars));
-        [name(offer)].into_iter().chain(parts.into_iter().chain([offer.total()]).map(cell)).collect()
+        [name(estimate)].into_iter().chain(parts.into_iter().chain([estimate.total()]).map(cell)).collect()
     };
     let titles = ["MACHINES", "STORAGE", "TRAFFIC", "SITE", "TOTAL"].map(right);
-    aligned(["DOLLARS A MONTH"].into_iter().chain(titles.iter().map(String::as_str)), plan.offers.iter().map(row))
+    aligned(["DOLLARS A MONTH"].into_iter().chain(titles.iter().map(String::as_str)), plan.estimates.iter().map(row))
 }
 
 fn verdicts(plan: &Plan) -> Vec<String> {
-    let total = if plan.offers.iter().all(|offer| offer.total().is_some()) { "total" } else { "known total" };
-    let cheapest = plan.cheapest().map(|offer| format!("The lowest {total} is that of {}.", name(offer)));
+    let total = if plan.estimates.iter().all(|estimate| estimate.total().is_some()) { "total" } else { "known total" };
+    let cheapest = plan.cheapest().map(|estimate| format!("The lowest {total} is that of {}.", name(estimate)));
     let safer = plan
         .cheapest_safer()
-        .map(|offer| format!("The lowest {total} that survives the loss of a zone is that of {}.", name(offer)));
+        .map(|estimate| format!("The lowest {total} that survives the loss of a zone is that of {}.", name(estimate)));
     cheapest.into_iter().chain(safer).chain(plan.break_evens().iter().map(break_even)).collect()
 }
 
 fn break_even(it: &BreakEven) -> String {
-    let (choice, against) = (name(it.offer), name(it.against));
+    let (choice, against) = (name(it.estimate), name(it.against));
     let comparison = match it.write {
         Some(0.0) => format!("{choice} costs less than {against}, also at all lower write rates."),
         Some(write) => format!("{choice} costs less than {against} from a write rate of {}.", rate(write)),
         None => format!(
             "{choice} saves nothing against {against}, also at higher write rates up to {}.",
-            rate(WRITE_SEARCHED_MAX.max(it.offer.workload.write))
+            rate(WRITE_SEARCHED_MAX.max(it.estimate.workload.write))
         ),
     };
-    if it.offer.choice.is_managed() && it.saving > 0.0 {
+    if it.estimate.choice.is_managed() && it.saving > 0.0 {
         return format!("A managed service is cheaper, by ${} a month: {comparison}", dollars(it.saving));
     }
     comparison
@@ -133,9 +133,9 @@ fn break_even(it: &BreakEven) -> String {
 
 /// Returns the missing prices, and the reasons why the choices are not equal.
 pub fn warnings(plan: &Plan) -> Vec<String> {
-    let incomplete = Vec::from_iter(plan.offers.iter().filter(|offer| offer.total().is_none()));
-    let missing = incomplete.iter().map(|offer| {
-        let (choice, region, items) = (name(offer), plan.market.region, offer.missing().join(", "));
+    let incomplete = Vec::from_iter(plan.estimates.iter().filter(|estimate| estimate.total().is_none()));
+    let missing = incomplete.iter().map(|estimate| {
+        let (choice, region, items) = (name(estimate), plan.market.region, estimate.missing().join(", "));
         format!("{choice} has no total, because these prices are missing for {region}: {items}.")
     });
     let it = &plan.workload;
@@ -146,9 +146,9 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
         ),
         (true, "The protection differs: neither one zone nor own servers at one site survive the loss of a building."),
         (
-            plan.offers
-                .iter()
-                .any(|offer| offer.size.brokers > u64::from(it.partitions) * u64::from(offer.workload.replicas)),
+            plan.estimates.iter().any(|estimate| {
+                estimate.size.brokers > u64::from(it.partitions) * u64::from(estimate.workload.replicas)
+            }),
             "Some choices have more brokers than the partitions have replicas, so they cannot share the load. Raise --partitions.",
         ),
         (it.zones == 2, "The controllers need a third zone to survive the loss of any zone. No total includes it."),
@@ -157,7 +157,7 @@ pub fn warnings(plan: &Plan) -> Vec<String> {
             "With fewer than 3 replicas and no witness, a failed broker stops writes or puts records at risk. A witness needs 2 replicas, and one machine that can take all writes.",
         ),
         (
-            plan.offers.iter().any(|offer| offer.witness.is_some()),
+            plan.estimates.iter().any(|estimate| estimate.witness.is_some()),
             "The totals include the witness, with a disk for a day without a broker. From 3 zones on, it has its own zone without clients.",
         ),
         ((it.zones, it.replicas) != (3, 3), "Amazon MSK always has 3 replicas in 3 zones in this plan."),
@@ -169,12 +169,12 @@ fn applying<'a>(texts: &'a [(bool, &'static str)]) -> impl Iterator<Item = &'sta
     texts.iter().filter(|(applies, _)| *applies).map(|(_, text)| *text)
 }
 
-fn sensitivities(plan: &Plan, offer: &Offer) -> Option<String> {
+fn sensitivities(plan: &Plan, estimate: &Estimate) -> Option<String> {
     let effect = |it: &Sensitivity| {
         format!("{}{} +{}", if it.is_price { "price of " } else { "--" }, it.name, dollars(it.dollars))
     };
-    let effects = Vec::from_iter(plan.sensitivities(offer).iter().map(effect));
-    (!effects.is_empty()).then(|| format!("{}: {}", name(offer), effects.join(", ")))
+    let effects = Vec::from_iter(plan.sensitivities(estimate).iter().map(effect));
+    (!effects.is_empty()).then(|| format!("{}: {}", name(estimate), effects.join(", ")))
 }
 
 fn price_row(price: &Price, today: &str) -> Vec<String> {

@@ -40,7 +40,7 @@ pub(in crate::api) fn start_fetch(broker: &Arc<Broker>, call: Call, reader: Read
             // The leader holds a fetch until it has new records. Only the time beyond that limit can make the request slow.
             let awaited = wait_max(broker, request.max_wait_ms);
             let answer = answer!(broker, call, fetch, request);
-            Started::Waiting(Box::pin(async move { answer.await.noting(|notes| notes.awaited = awaited) }))
+            Started::LongPoll(Box::pin(async move { answer.await.noting(|notes| notes.awaited = awaited) }))
         }
         ControlFlow::Break(done) => Started::Done(done),
     }
@@ -48,30 +48,30 @@ pub(in crate::api) fn start_fetch(broker: &Arc<Broker>, call: Call, reader: Read
 
 impl Handle for VoteRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(Box::pin(answer!(broker, call, vote, self)))
+        Started::Exclusive(Box::pin(answer!(broker, call, vote, self)))
     }
 }
 
 impl Handle for BeginQuorumEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(Box::pin(answer!(broker, call, begin_quorum_epoch, self)))
+        Started::Exclusive(Box::pin(answer!(broker, call, begin_quorum_epoch, self)))
     }
 }
 
 impl Handle for EndQuorumEpochRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(Box::pin(answer!(broker, call, end_quorum_epoch, self)))
+        Started::Exclusive(Box::pin(answer!(broker, call, end_quorum_epoch, self)))
     }
 }
 
 impl Handle for FetchSnapshotRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(Box::pin(answer!(broker, call, fetch_snapshot, self)))
+        Started::Exclusive(Box::pin(answer!(broker, call, fetch_snapshot, self)))
     }
 }
 
 impl Handle for UpdateRaftVoterRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
-        Started::Working(Box::pin(answer!(broker, call, update_raft_voter, self)))
+        Started::Exclusive(Box::pin(answer!(broker, call, update_raft_voter, self)))
     }
 }

@@ -23,7 +23,7 @@ fn commit<R: Message + Send + Sync + 'static>(
     decide: impl FnOnce(&mut Context<'_>) -> Decision<R> + Send + 'static,
 ) -> Started {
     let broker = Arc::clone(broker);
-    call.working(async move {
+    call.exclusive(async move {
         let committed = broker.node.commit(|context, _| decide(context)).await;
         committed.map_or_else(|error| rejection(active_controller::error_code(error)), |changed| changed.reply)
     })
@@ -33,7 +33,7 @@ impl Handle for AlterPartitionRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         if controller::moves_leaders(&self) {
             let broker = Arc::clone(broker);
-            return call.working(async move {
+            return call.exclusive(async move {
                 active_controller::move_leaders(&broker.node, &broker.membership, &self).await
             });
         }
@@ -75,7 +75,7 @@ impl Handle for ControllerRegistrationRequest {
 impl Handle for BrokerRegistrationRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let broker = Arc::clone(broker);
-        call.working(async move { active_controller::register(&broker.node, &broker.membership, &self).await })
+        call.exclusive(async move { active_controller::register(&broker.node, &broker.membership, &self).await })
     }
 }
 
@@ -84,8 +84,8 @@ impl Handle for BrokerHeartbeatRequest {
         let is_yeoul = call.peer.software.get().is_some_and(|software| software.name == "yeoul");
         let connection = HeartbeatConnection { id: call.peer.connection_id, is_yeoul };
         let broker = Arc::clone(broker);
-        call.working(
-            async move { active_controller::heartbeat(&broker.node, &broker.membership, &self, connection).await },
-        )
+        call.exclusive(async move {
+            active_controller::heartbeat(&broker.node, &broker.membership, &self, connection).await
+        })
     }
 }

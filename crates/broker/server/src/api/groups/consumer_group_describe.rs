@@ -25,7 +25,7 @@ impl Handle for ConsumerGroupDescribeRequest {
         let access = call.access(broker);
         let described: Vec<_> =
             self.group_ids.iter().map(|group_id| describe(broker, &access, &self, group_id.clone())).collect();
-        call.asking(async move {
+        call.awaiting_broker(async move {
             ConsumerGroupDescribeResponse { groups: join_many(described).await, ..Default::default() }
         })
     }

@@ -43,7 +43,7 @@ impl Handle for ConsumerGroupHeartbeatRequest {
             .groups
             .request_for(Some(&holder), Request::ConsumerGroupHeartbeat { caller, request: self });
         let (broker, peer) = (Arc::clone(broker), Arc::clone(&call.peer));
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(Reply::ConsumerGroupHeartbeat(response, regex)) => {
                     if let Some(client_id) = newcomer.filter(|_| response.error_code == 0) {

@@ -23,7 +23,7 @@ impl Handle for DeleteGroupsRequest {
         let groups: IndexSet<String> = self.groups_names.into_iter().collect();
         let access = call.access(broker);
         let deleted: Vec<_> = groups.into_iter().map(|group_id| delete(broker, &access, group_id)).collect();
-        call.settling(async move { DeleteGroupsResponse { results: join_many(deleted).await, ..Default::default() } })
+        call.pipelined(async move { DeleteGroupsResponse { results: join_many(deleted).await, ..Default::default() } })
     }
 }
 

@@ -20,7 +20,9 @@ impl Handle for DescribeGroupsRequest {
         let (groups, access) = (self.groups.iter().cloned(), call.access(broker));
         let described: Vec<_> =
             groups.map(|group_id| describe(broker, &access, call.version, &self, group_id)).collect();
-        call.asking(async move { DescribeGroupsResponse { groups: join_many(described).await, ..Default::default() } })
+        call.awaiting_broker(async move {
+            DescribeGroupsResponse { groups: join_many(described).await, ..Default::default() }
+        })
     }
 }
 

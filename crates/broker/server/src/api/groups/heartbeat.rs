@@ -13,7 +13,7 @@ use crate::network::Started;
 impl Handle for HeartbeatRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let reply = broker.coordinators.groups.request(Request::Heartbeat(self));
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(Reply::Heartbeat(response)) => response,
                 other => HeartbeatResponse { error_code: error_code_of(&other), ..Default::default() },

@@ -29,7 +29,7 @@ impl Handle for JoinGroupRequest {
             .coordinators
             .groups
             .request_for(Some(&call.holder()), Request::JoinGroup { version: call.version, caller, request: self });
-        call.gathering(async move {
+        call.awaiting_group(async move {
             match reply.await {
                 Ok(Reply::JoinGroup(response)) => {
                     let is_admitted =

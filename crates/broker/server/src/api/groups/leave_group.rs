@@ -16,7 +16,7 @@ impl Handle for LeaveGroupRequest {
             tracing::debug!(group = self.group_id, member = member.member_id, reason, "a member leaves a group");
         }
         let reply = broker.coordinators.groups.request(Request::LeaveGroup { version: call.version, request: self });
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(Reply::LeaveGroup(response)) => response,
                 other => LeaveGroupResponse { error_code: error_code_of(&other), ..Default::default() },

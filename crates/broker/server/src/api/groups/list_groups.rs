@@ -15,7 +15,7 @@ impl Handle for ListGroupsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let replies = broker.coordinators.groups.request_in_all(&Request::ListGroups(self));
         let access = call.access(broker);
-        call.asking(async move {
+        call.awaiting_broker(async move {
             let mut response = merged(replies.await);
             response.groups.retain(|group| access.allows(checks::list_groups::GROUP, &group.group_id));
             response

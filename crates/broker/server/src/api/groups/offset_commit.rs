@@ -43,7 +43,7 @@ impl Handle for OffsetCommitRequest {
             check: checks::offset_commit::TOPIC,
         };
         let response = commit(&broker.node.published().image, &rules, self, send);
-        call.settling(response)
+        call.pipelined(response)
     }
 }
 

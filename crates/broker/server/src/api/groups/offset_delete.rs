@@ -21,7 +21,7 @@ impl Handle for OffsetDeleteRequest {
         let unknown = take_unknown(&broker.node.published().image, &call.access(broker), &mut self);
         // The coordinator checks the group even if no topic is left: an error of the group takes precedence.
         let reply = broker.coordinators.groups.request(Request::OffsetDelete(self));
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(Reply::OffsetDelete(deleted)) if deleted.error_code == 0 => {
                     OffsetDeleteResponse { topics: merged(unknown, deleted.topics), ..deleted }

@@ -38,7 +38,7 @@ impl Handle for OffsetFetchRequest {
             Err(error) => ready(refused_group(group, error)).right_future(),
         });
         let fetched: Vec<_> = fetched.collect();
-        call.asking(async move {
+        call.awaiting_broker(async move {
             let groups: Vec<OffsetFetchResponseGroup> = join_many(fetched).await;
             let response: OffsetFetchResponse = offset_fetch_response(version, groups);
             response

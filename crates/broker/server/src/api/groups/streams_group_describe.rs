@@ -26,9 +26,9 @@ impl Handle for StreamsGroupDescribeRequest {
         let access = call.access(broker);
         let described: Vec<_> =
             self.group_ids.iter().map(|group_id| describe(broker, &access, &self, group_id.clone())).collect();
-        call.asking(
-            async move { StreamsGroupDescribeResponse { groups: join_many(described).await, ..Default::default() } },
-        )
+        call.awaiting_broker(async move {
+            StreamsGroupDescribeResponse { groups: join_many(described).await, ..Default::default() }
+        })
     }
 }
 

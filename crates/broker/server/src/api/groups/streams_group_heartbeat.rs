@@ -43,7 +43,7 @@ impl Handle for StreamsGroupHeartbeatRequest {
         };
         let (reply, broker, sender) =
             (broker.coordinators.groups.request_for(Some(&call.holder()), request), Arc::clone(broker), call.clone());
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(Reply::StreamsGroupHeartbeat(mut response, missing)) => {
                     if let Some(group_id) = joined_group.filter(|_| response.error_code == 0) {

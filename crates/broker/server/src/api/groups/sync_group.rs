@@ -16,7 +16,7 @@ impl Handle for SyncGroupRequest {
             .coordinators
             .groups
             .request_for(Some(&call.holder()), Request::SyncGroup { version: call.version, request: self });
-        call.gathering(async move {
+        call.awaiting_group(async move {
             match reply.await {
                 Ok(Reply::SyncGroup(response)) => response,
                 other => SyncGroupResponse { error_code: error_code_of(&other), ..Default::default() },

@@ -51,7 +51,7 @@ impl Handle for DeleteRecordsRequest {
         let deadline = Instant::now() + Duration::from_millis(u64::try_from(self.timeout_ms).unwrap_or(0));
         let node = Arc::clone(&broker.node);
         // The followers can take long, and their fetches must not wait behind this request.
-        Started::Waiting(Box::pin(async move {
+        Started::LongPoll(Box::pin(async move {
             let mut response = DeleteRecordsResponse::default();
             for (name, submitted) in submitted {
                 let mut partitions = Vec::new();

@@ -81,7 +81,7 @@ impl Handle for FetchRequest {
         let read = read.map(|reading| reading.with_downloads(broker.reader(), &fetch.targets));
         match read {
             Some(reading) if fetch.is_complete_with(&reading) => Started::Done(fetch.respond(reading)),
-            read => Started::Waiting(Box::pin(fetch.run(read))),
+            read => Started::LongPoll(Box::pin(fetch.run(read))),
         }
     }
 }

@@ -70,7 +70,7 @@ impl Handle for ListOffsetsRequest {
             topics.extend(denied);
             ListOffsetsResponse { topics, ..Default::default() }
         };
-        if searches { call.asking(response) } else { call.working(response) }
+        if searches { call.awaiting_broker(response) } else { call.exclusive(response) }
     }
 }
 

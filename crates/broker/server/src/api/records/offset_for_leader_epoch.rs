@@ -21,7 +21,7 @@ impl Handle for OffsetForLeaderEpochRequest {
         let check = |topic: &OffsetForLeaderTopic| access.check(checks::offset_for_leader_epoch::TOPIC, &topic.topic);
         let checks = Vec::from_iter(self.topics.iter().map(check));
         let deadline = Instant::now() + Duration::from_millis(broker.node.config().tier.fetch_wait_max_ms);
-        call.working(async move {
+        call.exclusive(async move {
             let mut topics = Vec::with_capacity(checks.len());
             for (OffsetForLeaderTopic { topic, partitions: requests }, checked) in self.topics.into_iter().zip(checks) {
                 let mut partitions = Vec::with_capacity(requests.len());

@@ -53,14 +53,14 @@ pub(in crate::api) fn start(broker: &Arc<Broker>, call: Call, reader: Reader) ->
         work.append(None);
     }
     if work.needs_coordinator() || work.catch_up.is_due() {
-        return Started::Asking(Box::pin(async move { work.append_when_ready().await.replicate(call) }));
+        return Started::AwaitingBroker(Box::pin(async move { work.append_when_ready().await.replicate(call) }));
     }
     if work.is_waiting() {
-        return Started::Working(Box::pin(work.finish_when_ready(call)));
+        return Started::Exclusive(Box::pin(work.finish_when_ready(call)));
     }
     match work.into_outcome() {
         outcome if outcome.unacknowledged.is_empty() => Started::Done(outcome.finish(&call)),
-        outcome if !outcome.has_followers() => Started::Settling(Box::pin(outcome.settle(call))),
+        outcome if !outcome.has_followers() => Started::Pipelined(Box::pin(outcome.settle(call))),
         outcome => Started::Done(outcome.replicate(call)),
     }
 }

@@ -41,7 +41,7 @@ pub(in crate::api) fn intercept(broker: &Arc<Broker>, peer: &Arc<Peer>, frame: &
         return None;
     }
     let (broker, peer, session, frame) = (Arc::clone(broker), Arc::clone(peer), Arc::clone(session), frame.clone());
-    Some(Started::Asking(Box::pin(async move {
+    Some(Started::AwaitingBroker(Box::pin(async move {
         let Some(listener) = broker.security.logins.listener(peer.listener) else {
             return Done::Close(CloseReason("the listener has no SASL settings".to_owned()));
         };

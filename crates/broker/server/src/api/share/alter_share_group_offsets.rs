@@ -23,7 +23,7 @@ use crate::security::access::Access;
 impl Handle for AlterShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let (access, holder, broker) = (call.access(broker), call.holder(), Arc::clone(broker));
-        call.working(async move {
+        call.exclusive(async move {
             match alter(&broker, &access, &holder, self).await {
                 Ok(responses) => AlterShareGroupOffsetsResponse { responses, ..Default::default() },
                 Err(rejection) => AlterShareGroupOffsetsResponse {

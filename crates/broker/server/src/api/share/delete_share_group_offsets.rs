@@ -18,7 +18,7 @@ use crate::security::access::Access;
 impl Handle for DeleteShareGroupOffsetsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let (access, broker) = (call.access(broker), Arc::clone(broker));
-        call.working(async move {
+        call.exclusive(async move {
             match delete(&broker, &access, self).await {
                 Ok(responses) => DeleteShareGroupOffsetsResponse { responses, ..Default::default() },
                 Err(rejection) => DeleteShareGroupOffsetsResponse {

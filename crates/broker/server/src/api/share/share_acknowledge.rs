@@ -55,7 +55,7 @@ impl Handle for ShareAcknowledgeRequest {
             Deliveries::with_sessions(broker, |sessions| sessions.close(&member));
         }
         let broker = Arc::clone(broker);
-        Started::Waiting(Box::pin(async move {
+        Started::LongPoll(Box::pin(async move {
             let mut response = response(applied.results(&broker).await, &settings);
             new_leaders::add_to_share_acknowledge(&broker, &call, &mut response);
             call.respond(&response)

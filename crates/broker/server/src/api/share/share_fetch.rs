@@ -46,11 +46,11 @@ impl Handle for ShareFetchRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let deadline = Instant::now() + crate::api::wait_max(broker, self.max_wait_ms);
         match ShareFetch::begin(broker, &call, self, deadline) {
-            Ok((fetch, applied)) => Started::Waiting(Box::pin(fetch.run(applied))),
+            Ok((fetch, applied)) => Started::LongPoll(Box::pin(fetch.run(applied))),
             // Clients repeat the request at once.
             Err(error @ ErrorCode::ShareSessionLimitReached) => {
                 let mut stopping = broker.node.stopping.clone();
-                Started::Waiting(Box::pin(async move {
+                Started::LongPoll(Box::pin(async move {
                     tokio::select! {
                         biased;
                         _ = timeout_at(deadline, stopping.wait_for(|stopping| *stopping)) => {}

@@ -21,9 +21,9 @@ impl Handle for ShareGroupDescribeRequest {
         let (access, with_operations) = (call.access(broker), self.include_authorized_operations);
         let described: Vec<_> =
             self.group_ids.into_iter().map(|group_id| describe(broker, &access, group_id, with_operations)).collect();
-        call.asking(
-            async move { ShareGroupDescribeResponse { groups: join_many(described).await, ..Default::default() } },
-        )
+        call.awaiting_broker(async move {
+            ShareGroupDescribeResponse { groups: join_many(described).await, ..Default::default() }
+        })
     }
 }
 

@@ -33,7 +33,7 @@ impl Handle for ShareGroupHeartbeatRequest {
             (self.member_epoch == 0).then(|| (Arc::clone(broker), self.group_id.clone(), Arc::clone(&call.client_id)));
         let reply =
             share_state::request_for(broker, Some(&call.holder()), ShareRequest::Heartbeat(call.caller(broker), self));
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(ShareReply::Heartbeat(response)) => {
                     if let Some((broker, group_id, client_id)) = newcomer {

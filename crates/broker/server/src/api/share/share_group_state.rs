@@ -62,7 +62,7 @@ fn start<R: StateRequest>(request: &R, broker: &Broker, call: Call) -> Started {
                 .insert(partition, broker.coordinators.share_states.execute(key, operation));
         }
     }
-    call.settling(async move {
+    call.pipelined(async move {
         let mut topics = Vec::new();
         for (topic_id, replies) in replies {
             let mut results = Vec::new();

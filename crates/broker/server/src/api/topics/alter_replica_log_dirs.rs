@@ -22,7 +22,7 @@ type Results = BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>>;
 impl Handle for AlterReplicaLogDirsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let broker = Arc::clone(broker);
-        call.working(async move {
+        call.exclusive(async move {
             let request = self.clone();
             // Creating the copy blocks on the disk.
             let altered = quorum::spawn_blocking(move || {

@@ -21,7 +21,7 @@ use crate::node::internal_topics::METADATA;
 impl Handle for DescribeLogDirsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let broker = Arc::clone(broker);
-        call.working(async move {
+        call.exclusive(async move {
             // Reading the free space of a disk can block.
             let described = quorum::spawn_blocking(move || describe(&broker, self.topics.as_deref()));
             match described.await {

@@ -19,7 +19,7 @@ impl Handle for AddOffsetsToTxnRequest {
         let producer = Producer::new(self.producer_id, self.producer_epoch);
         let action = Action::AddOffsets((CONSUMER_OFFSETS.into(), partition));
         let reply = broker.coordinators.transactions.act(None, &self.transactional_id, producer, call.version, action);
-        call.settling(async move { response(reply.await.err().unwrap_or(ErrorCode::None)) })
+        call.pipelined(async move { response(reply.await.err().unwrap_or(ErrorCode::None)) })
     }
 }
 

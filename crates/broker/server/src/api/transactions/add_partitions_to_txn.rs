@@ -13,6 +13,6 @@ impl Handle for AddPartitionsToTxnRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let client = (call.version < TRANSACTIONS_SINCE).then(|| call.holder());
         let response = add_partitions_to_txn(broker, client.as_ref(), call.version, self);
-        call.settling(response)
+        call.pipelined(response)
     }
 }

@@ -12,6 +12,6 @@ use crate::network::Started;
 impl Handle for DescribeTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let response = describe_transactions(broker, &call.access(broker), &self);
-        call.asking(response)
+        call.awaiting_broker(response)
     }
 }

@@ -15,7 +15,7 @@ impl Handle for EndTxnRequest {
         let producer = Producer::new(self.producer_id, self.producer_epoch);
         let action = Action::End { committed: self.committed };
         let reply = broker.coordinators.transactions.act(None, &self.transactional_id, producer, call.version, action);
-        call.settling(async move {
+        call.pipelined(async move {
             match reply.await {
                 Ok(Reply::Producer(next)) => {
                     EndTxnResponse { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() }

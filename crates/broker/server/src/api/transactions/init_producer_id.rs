@@ -38,7 +38,7 @@ fn init_transactional(broker: &Broker, call: Call, id: &str, request: &InitProdu
     };
     let producer = Producer::new(request.producer_id, request.producer_epoch);
     let reply = broker.coordinators.transactions.act(Some(&call.holder()), id, producer, call.version, action);
-    call.settling(async move {
+    call.pipelined(async move {
         match reply.await {
             Ok(Reply::Producer(producer)) => assigned(producer),
             other => refused(error_code_of(&other).into()),

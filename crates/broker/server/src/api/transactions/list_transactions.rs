@@ -12,6 +12,6 @@ use crate::network::Started;
 impl Handle for ListTransactionsRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let (access, broker) = (call.access(broker), Arc::clone(broker));
-        Started::Asking(Box::pin(async move { call.respond(&list_transactions(&broker, &access, self).await) }))
+        Started::AwaitingBroker(Box::pin(async move { call.respond(&list_transactions(&broker, &access, self).await) }))
     }
 }

@@ -40,7 +40,9 @@ impl Handle for TxnOffsetCommitRequest {
         let (access, check) = (call.access(broker), checks::txn_offset_commit::TOPIC);
         let rules = offset_commit::TopicRules { with_ids: version >= TOPIC_IDS_SINCE, access, check };
         let response = offset_commit::commit(&broker.node.published().image, &rules, request, send);
-        Started::Asking(Box::pin(async move { call.respond(&txn_offset_commit_response(version, response.await)) }))
+        Started::AwaitingBroker(Box::pin(
+            async move { call.respond(&txn_offset_commit_response(version, response.await)) },
+        ))
     }
 }
 

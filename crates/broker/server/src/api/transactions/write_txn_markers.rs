@@ -22,7 +22,7 @@ const IN_FLIGHT_MAX: usize = 1024;
 impl Handle for WriteTxnMarkersRequest {
     fn start(self, broker: &Arc<Broker>, call: Call) -> Started {
         let broker = Arc::clone(broker);
-        Started::Asking(Box::pin(async move {
+        Started::AwaitingBroker(Box::pin(async move {
             let mut errors = write_all(&broker, &self.markers).await.into_iter();
             let markers = self.markers.into_iter().map(|marker| result(marker, &mut errors)).collect();
             call.respond(&WriteTxnMarkersResponse { markers })

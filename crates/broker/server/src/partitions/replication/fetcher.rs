@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::fetch_plan::{FAILURES_BEFORE_WARNING, FetchPlan, NextFetch, Producers};
 use super::lanes::Lane;
 use super::local_replica::DiskWork;
-use super::move_pace::REPORT_INTERVAL;
+use super::move_throttle::REPORT_INTERVAL;
 use super::{LocalReplica, PartitionId, Replicas, by_topic, truncations};
 use crate::node::Node;
 use crate::node::inbox::Inbox;
@@ -184,13 +184,13 @@ impl Fetcher {
 
     /// Returns the time until the turn of a reassignment. The fetchers of all lanes report their producers.
     fn pause_for(&mut self, producers: Producers, now: Duration) -> Duration {
-        let pace = &self.replicas.move_pace;
+        let throttle = &self.replicas.move_throttle;
         if producers != Producers::Idle && self.next_report <= now {
             self.next_report = now + REPORT_INTERVAL;
-            pace.lock().note_producers(now);
+            throttle.lock().note_producers(now);
         }
         let work = self.work.take().filter(|_| producers != Producers::Outpacing);
-        work.map_or(Duration::ZERO, |work| pace.lock().reserve_turn(now, work))
+        work.map_or(Duration::ZERO, |work| throttle.lock().reserve_turn(now, work))
     }
 
     fn response_bytes_max(&self, has_slow_replica: bool) -> i32 {

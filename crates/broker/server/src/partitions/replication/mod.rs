@@ -10,7 +10,7 @@
 //! | `proposals` | a task that sends changes of the in-sync replicas (ISR) to the controller |
 //! | `leader_moves` | a task that asks the controller for another leader, if this one lacks records, is unreachable or is slow |
 //! | `faults` | the faults of the replicas, for the console and the metrics |
-//! | `withdrawals` | a task that leaves the ISR while the disk is full, or before a new copy. It also renews spent leader epochs |
+//! | `withdrawals` | a task that leaves the ISR while the disk is full, or before a new copy. It also renews fenced leader epochs |
 //! | `witness` | stops the appends of a witness before its disk is full |
 //!
 //! A partition with a single replica uses none of this: its high watermark follows the disk.
@@ -31,7 +31,7 @@ mod history;
 mod lanes;
 mod leader_moves;
 mod local_replica;
-mod move_pace;
+mod move_throttle;
 mod proposals;
 mod truncations;
 mod withdrawals;
@@ -53,7 +53,7 @@ use tokio::task::JoinSet;
 use self::faults::Faults;
 use self::fetcher::{FetcherId, FetcherInbox};
 pub(crate) use self::local_replica::{LocalReplica, Role};
-use self::move_pace::MovePace;
+use self::move_throttle::MoveThrottle;
 use self::proposals::Proposal;
 pub(crate) use self::truncations::complete as complete_truncation;
 use self::witness::Witness;
@@ -77,7 +77,7 @@ pub(crate) struct Replicas {
     pub(crate) leader_quota: Mutex<Quota<i32>>,
     /// `follower.replication.throttled.rate`, which the fetchers share.
     follower_quota: Mutex<Quota<FetcherId>>,
-    move_pace: Mutex<MovePace>,
+    move_throttle: Mutex<MoveThrottle>,
     pub(crate) faults: Faults,
 }
 
@@ -130,7 +130,7 @@ impl Replicas {
             shared,
             leader_quota: Mutex::default(),
             follower_quota: Mutex::default(),
-            move_pace: Mutex::default(),
+            move_throttle: Mutex::default(),
             faults: Faults::default(),
         })
     }

@@ -107,7 +107,7 @@ impl Maintained {
             let kept = erased.kept(&content)?;
             let (content, file) = FileWriter::filtered(&content, &kept)?.finish(self.writer.table.names.data_file())?;
             if file.rows > 0 {
-                shared.store.put_paced(&file.path, content).await?;
+                shared.store.put_throttled(&file.path, content).await?;
             }
             let kept = Vec::from_iter(self.upserts.is_some().then_some(kept));
             rewritten.push(Merged { inputs: vec![input.clone()], kept, file, misfits: Default::default() });

@@ -3,8 +3,8 @@
 use super::*;
 
 /// Returns a cluster whose only group is ten minutes behind, and reads these messages a second of 20.
-fn behind(pace: i64) -> Cluster {
-    Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 600, pace)])
+fn behind(read_rate: i64) -> Cluster {
+    Cluster::new().with_topic("a", &[20]).with_group("g", "a", &[("app", 600, read_rate)])
 }
 
 fn diagnosis(sample: &Sample) -> Option<Diagnosis> {
@@ -48,8 +48,8 @@ fn members_that_crash_at_the_same_offset_show_a_failing_record_even_between_rest
 
 #[test]
 fn no_record_is_blamed_if_the_offset_advances_or_the_members_poll_too_late() {
-    for (pace, is_late) in [(5, false), (0, true)] {
-        let found = after_dropouts(behind(pace), 3, is_late);
+    for (read_rate, is_late) in [(5, false), (0, true)] {
+        let found = after_dropouts(behind(read_rate), 3, is_late);
         assert!(
             matches!(found, Some(Diagnosis::RebalanceLoop { exceeds_poll_interval, .. }) if exceeds_poll_interval == is_late)
         );
@@ -90,8 +90,8 @@ fn a_rewind_explains_the_lag_until_the_group_has_repeated_its_messages() {
 
 #[test]
 fn a_withheld_partition_is_the_cause_only_if_no_other_partition_is_behind() {
-    let found = |parent_lag_seconds, parent_pace| {
-        let partitions = [("app", parent_lag_seconds, parent_pace), ("app", 600, 0)];
+    let found = |parent_lag_seconds, parent_read_rate| {
+        let partitions = [("app", parent_lag_seconds, parent_read_rate), ("app", 600, 0)];
         let mut cluster = Cluster::new().with_topic("a", &[20, 20]).with_group("g", "a", &partitions);
         cluster.groups[0].members[0].assignment[0].1.pop();
         obstacles(&mut cluster).withheld =
@@ -249,8 +249,8 @@ fn a_deleted_offset_that_blocks_a_new_partition_needs_a_reset_and_no_skip() {
 #[test]
 fn more_members_do_not_help_an_ordered_share_group_if_a_key_exceeds_a_member() {
     // The most frequent key has half of the 20 messages a second.
-    for (orders_keys, pace, expected) in [(true, 8, "hot key"), (true, 12, "too slow"), (false, 8, "too slow")] {
-        let mut cluster = behind(pace);
+    for (orders_keys, read_rate, expected) in [(true, 8, "hot key"), (true, 12, "too slow"), (false, 8, "too slow")] {
+        let mut cluster = behind(read_rate);
         cluster.groups[0].group_type = GroupType::Share;
         obstacles(&mut cluster).orders_keys = orders_keys;
         assert_eq!(cause(&cluster.after_minutes(2)), expected);

@@ -43,7 +43,7 @@ struct Cluster {
     topics: BTreeMap<&'static str, ModelTopic>,
     groups: Vec<GroupReading>,
     /// Messages a second that each group commits, by partition.
-    paces: Vec<Vec<i64>>,
+    read_rates: Vec<Vec<i64>>,
     /// The parts of each broker's reading that are not in the other fields.
     brokers: BTreeMap<i32, Reading>,
     silent: BTreeSet<i32>,
@@ -71,7 +71,7 @@ impl Cluster {
             merger: Merger::default(),
             topics: BTreeMap::new(),
             groups: Vec::new(),
-            paces: Vec::new(),
+            read_rates: Vec::new(),
             brokers: (1..=3).map(|id| (id, broker.clone())).collect(),
             silent: BTreeSet::new(),
             down: BTreeSet::new(),
@@ -119,7 +119,7 @@ impl Cluster {
             commits,
             ..GroupReading::default()
         });
-        self.paces.push(partitions.iter().map(|(_, _, pace)| *pace).collect());
+        self.read_rates.push(partitions.iter().map(|(_, _, read_rate)| *read_rate).collect());
         self
     }
 
@@ -140,9 +140,11 @@ impl Cluster {
             log.counters.produced_bytes += messages * MESSAGE_BYTES;
             log.counters.consumed_bytes += 2 * messages * MESSAGE_BYTES;
         }
-        for (group, paces) in self.groups.iter_mut().zip(&self.paces) {
-            for (commit, pace) in group.commits[0].1.iter_mut().zip(paces).filter(|(_, pace)| **pace > 0) {
-                (commit.offset, commit.at_ms) = (commit.offset + pace * seconds, self.now_ms);
+        for (group, read_rates) in self.groups.iter_mut().zip(&self.read_rates) {
+            for (commit, read_rate) in
+                group.commits[0].1.iter_mut().zip(read_rates).filter(|(_, read_rate)| **read_rate > 0)
+            {
+                (commit.offset, commit.at_ms) = (commit.offset + read_rate * seconds, self.now_ms);
             }
         }
     }

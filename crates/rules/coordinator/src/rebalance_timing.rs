@@ -1,4 +1,4 @@
-//! The pace of a rebalance in consumer groups, share groups and streams groups: when the assignor runs, and how often members ask.
+//! The timing of a rebalance in consumer groups, share groups and streams groups: when the assignor runs, and how often members ask.
 
 use crate::Caller;
 use crate::context::Context;
@@ -12,14 +12,14 @@ const BACKOFF_DIVISOR: i64 = 8;
 
 /// The uptimes of a group's last changes.
 #[derive(Debug)]
-pub(crate) struct Pace {
+pub(crate) struct RebalanceTiming {
     epoch_at_ms: i64,
     written_at_ms: i64,
 }
 
-impl Pace {
-    pub fn new(context: &Context) -> Pace {
-        Pace { epoch_at_ms: context.now.uptime_ms, written_at_ms: context.now.uptime_ms }
+impl RebalanceTiming {
+    pub fn new(context: &Context) -> RebalanceTiming {
+        RebalanceTiming { epoch_at_ms: context.now.uptime_ms, written_at_ms: context.now.uptime_ms }
     }
 
     /// Notes a new group epoch.

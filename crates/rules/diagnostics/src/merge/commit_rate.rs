@@ -16,7 +16,7 @@ const PATIENCE_MS_MAX: i64 = 6 * MINUTE_MS;
 
 /// A commit that an earlier sample found.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Pace {
+pub(crate) struct CommitRate {
     offset: i64,
     committed_ms: i64,
     /// The time of the first commit with this offset that a sample has seen.
@@ -39,17 +39,17 @@ pub(super) struct Observation {
     pub(super) is_deserted: bool,
 }
 
-impl Pace {
+impl CommitRate {
     /// Returns the new baseline and the messages a second. `before` has both from the previous sample, and `was_idle` says whether that
     /// sample found no unread messages.
     pub(super) fn next(
-        before: Option<(Pace, Option<f64>)>,
+        before: Option<(CommitRate, Option<f64>)>,
         commit: Commit,
         was_idle: bool,
         at: Observation,
-    ) -> (Pace, Option<f64>) {
+    ) -> (CommitRate, Option<f64>) {
         let Observation { now_ms, is_deserted } = at;
-        let pace = |patience_ms: i64, has_advanced| Pace {
+        let commit_rate = |patience_ms: i64, has_advanced| CommitRate {
             offset: commit.offset,
             committed_ms: commit.at_ms,
             reached_ms: commit.at_ms,
@@ -61,7 +61,7 @@ impl Pace {
         let age_ms = now_ms.saturating_sub(commit.at_ms);
         let comparable = before.filter(|(before, _)| before.offset <= commit.offset && before.since_ms <= now_ms);
         let Some((before, rate)) = comparable else {
-            return (pace(0, false), (is_deserted || age_ms > FIRST_PATIENCE_MS).then_some(0.0));
+            return (commit_rate(0, false), (is_deserted || age_ms > FIRST_PATIENCE_MS).then_some(0.0));
         };
         let elapsed_ms = now_ms - before.since_ms;
         if elapsed_ms < WINDOW_MS_MIN {
@@ -70,12 +70,16 @@ impl Pace {
         let busy_since_ms = if was_idle { before.since_ms.max(before.busy_since_ms) } else { before.busy_since_ms };
         if commit.offset == before.offset {
             let is_awaited = !is_deserted && commit.at_ms == before.committed_ms && age_ms <= before.patience_ms.into();
-            let same = Pace { reached_ms: before.reached_ms, busy_since_ms, ..pace(before.patience_ms.into(), false) };
+            let same = CommitRate {
+                reached_ms: before.reached_ms,
+                busy_since_ms,
+                ..commit_rate(before.patience_ms.into(), false)
+            };
             return (same, if is_awaited { rate } else { Some(0.0) });
         }
         let start_ms = before.committed_ms.max(busy_since_ms.saturating_sub(MINUTE_MS));
         let span_ms = commit.at_ms.saturating_sub(start_ms).clamp(elapsed_ms / 2, elapsed_ms + PATIENCE_MS_MAX);
         let rate = distance(before.offset, commit.offset) as f64 * 1e3 / span_ms as f64;
-        (pace(span_ms * 3 / 2, true), Some(if is_deserted && !before.has_advanced { 0.0 } else { rate }))
+        (commit_rate(span_ms * 3 / 2, true), Some(if is_deserted && !before.has_advanced { 0.0 } else { rate }))
     }
 }

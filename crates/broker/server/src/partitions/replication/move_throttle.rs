@@ -1,4 +1,4 @@
-//! The pace of reassignments without a throttle. Pure.
+//! Throttles the reassignments for which the operator has set no rate. Pure.
 //!
 //! A move at full speed saturates the CPU or the disk, and producers then wait. While producers write, the fetchers of new replicas
 //! therefore take turns. They share a single schedule, because separate pauses add up to full speed if there are several leaders.
@@ -16,12 +16,12 @@ pub(super) const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The schedule of a broker. All times are those of the monotonic clock.
 #[derive(Default)]
-pub(super) struct MovePace {
+pub(super) struct MoveThrottle {
     producing_until: Duration,
     last_turn: Duration,
 }
 
-impl MovePace {
+impl MoveThrottle {
     /// Records that producers have written to a partition that this broker follows.
     pub(super) fn note_producers(&mut self, now: Duration) {
         self.producing_until = now + PRODUCING;
@@ -45,14 +45,14 @@ mod tests {
 
     /// Returns the number of fetches that start in a second.
     fn fetches(fetchers: usize, work: Duration, has_producers: bool) -> usize {
-        let (mut pace, mut starts) = (MovePace::default(), vec![Duration::ZERO; fetchers]);
+        let (mut throttle, mut starts) = (MoveThrottle::default(), vec![Duration::ZERO; fetchers]);
         let mut count = 0;
         while let Some(start) = starts.iter_mut().min().filter(|start| **start < 1000 * MILLI) {
             let now = *start + work;
             if has_producers {
-                pace.note_producers(now);
+                throttle.note_producers(now);
             }
-            *start = now + pace.reserve_turn(now, work);
+            *start = now + throttle.reserve_turn(now, work);
             count += 1;
         }
         count
@@ -67,9 +67,9 @@ mod tests {
     #[test]
     fn without_producers_the_fetchers_do_not_pause() {
         assert_eq!(fetches(3, 2 * MILLI, false), 1500);
-        let mut pace = MovePace::default();
-        pace.note_producers(Duration::ZERO);
-        assert_eq!(pace.reserve_turn(PRODUCING, MILLI), Duration::ZERO);
+        let mut throttle = MoveThrottle::default();
+        throttle.note_producers(Duration::ZERO);
+        assert_eq!(throttle.reserve_turn(PRODUCING, MILLI), Duration::ZERO);
     }
 
     #[test]

@@ -21,7 +21,7 @@ const SERVERS_PER_SWITCH: f64 = 48.0;
 const STAFF_HOURS: f64 = 16.0;
 const UPLINK: f64 = 1e9 / 8.0 / MIB;
 
-type Build<'a> = fn(Choice, Workload, &Machine, Market<'a>) -> Offer<'a>;
+type Build<'a> = fn(Choice, Workload, &Machine, Market<'a>) -> Estimate<'a>;
 
 /// A way to run a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl Charge<'_> {
 
 /// A cluster with its bill.
 #[derive(Clone, Debug)]
-pub struct Offer<'a> {
+pub struct Estimate<'a> {
     /// The way to run it.
     pub choice: Choice,
     /// The workload with the zones, replicas and tier of this choice.
@@ -106,8 +106,8 @@ impl Choice {
         matches!(self, Choice::MskStandard | Choice::MskExpress)
     }
 
-    /// Returns the offer with the cheapest machine. A machine without a price is the last resort.
-    pub fn offer<'a>(self, workload: &Workload, market: Market<'a>) -> Offer<'a> {
+    /// Returns the estimate with the cheapest machine. A machine without a price is the last resort.
+    pub fn estimate<'a>(self, workload: &Workload, market: Market<'a>) -> Estimate<'a> {
         let (build, workload): (Build<'a>, _) = match self {
             Choice::Cloud => (cloud, *workload),
             Choice::CloudOneZone => (cloud, Workload { zones: 1, ..*workload }),
@@ -115,16 +115,16 @@ impl Choice {
             Choice::MskExpress => (msk_express, Workload { zones: 3, replicas: 3, ..*workload }),
             Choice::OwnServers => return own_servers(workload, market),
         };
-        let rank = |offer: &Offer| {
-            let cents = offer.total().map(|dollars| (dollars * 100.0).round() as u64);
-            (cents.is_none(), offer.size.brokers.max(BROKERS_PREFERRED_MAX), cents)
+        let rank = |estimate: &Estimate| {
+            let cents = estimate.total().map(|dollars| (dollars * 100.0).round() as u64);
+            (cents.is_none(), estimate.size.brokers.max(BROKERS_PREFERRED_MAX), cents)
         };
-        let offers = CLOUD_MACHINES.iter().map(|machine| build(self, workload, machine, market));
-        offers.min_by_key(rank).expect("the list of machines is not empty")
+        let estimates = CLOUD_MACHINES.iter().map(|machine| build(self, workload, machine, market));
+        estimates.min_by_key(rank).expect("the list of machines is not empty")
     }
 }
 
-impl<'a> Offer<'a> {
+impl<'a> Estimate<'a> {
     /// Returns the dollars a month, or `None` if a price is missing.
     pub fn total(&self) -> Option<f64> {
         self.charges.iter().map(Charge::dollars).sum()
@@ -146,12 +146,12 @@ impl<'a> Offer<'a> {
         self.workload.zones >= 3 && (self.workload.replicas >= 3 || self.witness.is_some())
     }
 
-    fn new(choice: Choice, workload: Workload, size: Size, disk_gib: f64, market: Market<'a>) -> Offer<'a> {
-        Offer { choice, workload, size, disk_gib, witness: None, charges: Vec::new(), market }
+    fn new(choice: Choice, workload: Workload, size: Size, disk_gib: f64, market: Market<'a>) -> Estimate<'a> {
+        Estimate { choice, workload, size, disk_gib, witness: None, charges: Vec::new(), market }
     }
 
     /// An item that the cluster does not use needs no price.
-    fn charge(mut self, part: Part, provider: &str, item: &str, quantity: f64) -> Offer<'a> {
+    fn charge(mut self, part: Part, provider: &str, item: &str, quantity: f64) -> Estimate<'a> {
         if let Some(known) = self.charges.iter_mut().find(|charge| charge.item == item) {
             known.quantity += quantity.max(0.0);
         } else if quantity > 0.0 {
@@ -161,23 +161,23 @@ impl<'a> Offer<'a> {
         self
     }
 
-    fn rent(self, provider: &str, family: &str) -> Offer<'a> {
+    fn rent(self, provider: &str, family: &str) -> Estimate<'a> {
         let Size { machine, brokers, .. } = self.size;
         self.charge(Part::Machines, provider, &format!("{family}.{machine}"), brokers as f64 * MONTH_HOURS)
     }
 
-    fn rent_witness(self) -> Offer<'a> {
+    fn rent_witness(self) -> Estimate<'a> {
         let Some(witness) = witness(&self.workload, &CLOUD_MACHINES) else { return self };
-        Offer { witness: Some(witness), ..self }
+        Estimate { witness: Some(witness), ..self }
             .charge(Part::Machines, AWS, &format!("vm.{}", witness.machine), MONTH_HOURS)
             .charge(Part::Storage, AWS, "disk.gp3", witness.disk_gib)
             .charge(Part::Storage, AWS, "disk.gp3.throughput-above-125", witness.disk_writes - GP3_INCLUDED)
     }
 
-    fn cloud_traffic(self, between_zones: f64) -> Offer<'a> {
+    fn cloud_traffic(self, between_zones: f64) -> Estimate<'a> {
         let to_internet = if self.workload.has_remote_clients { self.workload.read } else { 0.0 };
-        let offer = self.charge(Part::Traffic, AWS, "network.between-zones", gib(between_zones, MONTH_HOURS));
-        offer.charge(Part::Traffic, AWS, "network.to-internet.first-10-TB", gib(to_internet, MONTH_HOURS))
+        let estimate = self.charge(Part::Traffic, AWS, "network.between-zones", gib(between_zones, MONTH_HOURS));
+        estimate.charge(Part::Traffic, AWS, "network.to-internet.first-10-TB", gib(to_internet, MONTH_HOURS))
     }
 }
 
@@ -189,12 +189,12 @@ fn disk_gib(workload: &Workload, size: Size, fill: f64) -> f64 {
     (workload.demand().stored_gib / fill).max(DISK_GIB_MIN * size.brokers as f64)
 }
 
-fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Offer<'a> {
+fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Estimate<'a> {
     let (size, demand) = (machine.for_yeoul(&workload), workload.demand());
     let disk_gib = disk_gib(&workload, size, DISK_FILL);
     let extra_throughput = demand.disk_writes / USABLE - GP3_INCLUDED * size.brokers as f64;
     let tiered_gib = workload.local_retention_hours.map_or(0.0, |_| gib(workload.write, workload.retention_hours));
-    Offer::new(choice, workload, size, disk_gib, market)
+    Estimate::new(choice, workload, size, disk_gib, market)
         .rent(AWS, "vm")
         .rent_witness()
         .charge(Part::Storage, AWS, "disk.gp3", disk_gib)
@@ -205,10 +205,10 @@ fn cloud<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Mark
 }
 
 /// Amazon MSK does not charge for replication.
-fn msk_standard<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Offer<'a> {
+fn msk_standard<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Estimate<'a> {
     let size = machine.for_msk_standard(&workload);
     let disk_gib = disk_gib(&workload, size, MSK_DISK_FILL);
-    Offer::new(choice, workload, size, disk_gib, market)
+    Estimate::new(choice, workload, size, disk_gib, market)
         .rent(MSK, "managed.kafka")
         .charge(Part::Storage, MSK, "managed.storage", disk_gib)
         .charge(
@@ -221,22 +221,22 @@ fn msk_standard<'a>(choice: Choice, workload: Workload, machine: &Machine, marke
 }
 
 /// Express charges for a single copy of the stored records, and for each written byte.
-fn msk_express<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Offer<'a> {
-    Offer::new(choice, workload, machine.for_msk_express(&workload), 0.0, market)
+fn msk_express<'a>(choice: Choice, workload: Workload, machine: &Machine, market: Market<'a>) -> Estimate<'a> {
+    Estimate::new(choice, workload, machine.for_msk_express(&workload), 0.0, market)
         .rent(MSK, "managed.express")
         .charge(Part::Storage, MSK, "managed.storage", gib(workload.write, workload.retention_hours))
         .charge(Part::Traffic, MSK, "managed.express.data-in", gib(workload.write, MONTH_HOURS))
         .cloud_traffic(workload.client_zone_traffic())
 }
 
-fn own_servers<'a>(workload: &Workload, market: Market<'a>) -> Offer<'a> {
+fn own_servers<'a>(workload: &Workload, market: Market<'a>) -> Estimate<'a> {
     let workload = Workload { zones: 1, local_retention_hours: None, ..*workload };
     let size = SERVER.for_yeoul(&workload);
     let (witness, disk_gib) = (witness(&workload, &[SERVER]), disk_gib(&workload, size, DISK_FILL));
     let servers = size.brokers as f64 + f64::from(witness.is_some());
     let bought_gib = disk_gib + witness.map_or(0.0, |it| it.disk_gib);
     let remote = if workload.has_remote_clients { workload.write.max(workload.read) * workload.peak } else { 0.0 };
-    Offer { witness, ..Offer::new(Choice::OwnServers, workload, size, disk_gib, market) }
+    Estimate { witness, ..Estimate::new(Choice::OwnServers, workload, size, disk_gib, market) }
         .charge(Part::Machines, OWN, "server", servers * MONTHLY_PART)
         .charge(Part::Machines, OWN, "switches", (servers / SERVERS_PER_SWITCH).ceil() * MONTHLY_PART)
         .charge(Part::Storage, OWN, "disk.nvme", bought_gib * 1024.0 * MIB / 1e12 * MONTHLY_PART)

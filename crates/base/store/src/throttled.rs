@@ -23,14 +23,14 @@ const DIRECT_CHUNK_BYTES: usize = 1 << 20;
 const DIRECT_ALIGNMENT: usize = 4096;
 
 /// The size of the next chunk of a file.
-struct Pace {
+struct IoThrottle {
     chunk_bytes: usize,
     /// The durations of the last chunks. The shortest shows the disk's speed without stalls.
     recent: [Duration; 4],
 }
 
-impl Pace {
-    const START: Pace = Pace { chunk_bytes: CHUNK_BYTES_MIN, recent: [Duration::MAX; 4] };
+impl IoThrottle {
+    const START: IoThrottle = IoThrottle { chunk_bytes: CHUNK_BYTES_MIN, recent: [Duration::MAX; 4] };
 
     /// Records the duration of a chunk, and returns the pause before the next chunk.
     fn record(&mut self, took: Duration) -> Duration {
@@ -52,25 +52,25 @@ impl Pace {
     }
 }
 
-/// A new file. It gets its name in [`PacedFile::finish`], and is deleted if it is dropped before.
-pub struct PacedFile {
+/// A new file. It gets its name in [`ThrottledFile::finish`], and is deleted if it is dropped before.
+pub struct ThrottledFile {
     file: File,
     path: PathBuf,
     /// The name until then. It has the form of `object_store`'s temporary files, which listings omit.
     unfinished: PathBuf,
-    pace: Pace,
+    throttle: IoThrottle,
     unflushed_bytes: usize,
 }
 
-impl PacedFile {
+impl ThrottledFile {
     /// Also creates the file's folder.
-    pub fn create(path: &Path) -> io::Result<PacedFile> {
+    pub fn create(path: &Path) -> io::Result<ThrottledFile> {
         path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let mut unfinished = path.to_owned();
         // A crash can leave an unfinished file for the same path.
         unfinished.as_mut_os_string().push(format!("#{}", UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()));
         let file = File::create_new(&unfinished)?;
-        Ok(PacedFile { file, path: path.to_owned(), unfinished, pace: Pace::START, unflushed_bytes: 0 })
+        Ok(ThrottledFile { file, path: path.to_owned(), unfinished, throttle: IoThrottle::START, unflushed_bytes: 0 })
     }
 
     /// Returns the name that the finished file has.
@@ -80,9 +80,9 @@ impl PacedFile {
 
     /// Appends bytes, and flushes each full chunk.
     pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while let Some((chunk, rest)) = bytes.split_at_checked(self.pace.chunk_bytes - self.unflushed_bytes) {
+        while let Some((chunk, rest)) = bytes.split_at_checked(self.throttle.chunk_bytes - self.unflushed_bytes) {
             self.file.write_all(chunk)?;
-            self.pace.pause_after(|| self.file.sync_data())?;
+            self.throttle.pause_after(|| self.file.sync_data())?;
             evict(&self.file);
             (bytes, self.unflushed_bytes) = (rest, 0);
         }
@@ -99,16 +99,16 @@ impl PacedFile {
     }
 }
 
-impl Drop for PacedFile {
+impl Drop for ThrottledFile {
     fn drop(&mut self) {
         // If this fails for an unfinished file, the next writer of the folder deletes it.
         let _ = fs::remove_file(&self.unfinished);
     }
 }
 
-/// A [`PacedFile`] that bypasses the page cache. Its chunks need no flushes of their own, which halves the CPU time of a large file.
+/// A [`ThrottledFile`] that bypasses the page cache. Its chunks need no flushes of their own, which halves the CPU time of a large file.
 pub(crate) struct DirectFile {
-    paced: PacedFile,
+    throttled: ThrottledFile,
     /// Has the next chunk from `start` on, which is an aligned address.
     buffer: Vec<u8>,
     start: usize,
@@ -118,7 +118,7 @@ impl DirectFile {
     pub(crate) fn create(path: &Path) -> io::Result<DirectFile> {
         let mut buffer = Vec::<u8>::with_capacity(DIRECT_ALIGNMENT + DIRECT_CHUNK_BYTES);
         buffer.resize(buffer.as_ptr().align_offset(DIRECT_ALIGNMENT), 0);
-        Ok(DirectFile { paced: PacedFile::create(path)?, start: buffer.len(), buffer })
+        Ok(DirectFile { throttled: ThrottledFile::create(path)?, start: buffer.len(), buffer })
     }
 
     pub(crate) fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -132,18 +132,18 @@ impl DirectFile {
     }
 
     fn write_chunk(&mut self) -> io::Result<()> {
-        let (paced, chunk, mut written) = (&mut self.paced, &self.buffer[self.start..], 0);
-        if fcntl_setfl(&paced.file, OFlags::DIRECT).is_ok() {
+        let (throttled, chunk, mut written) = (&mut self.throttled, &self.buffer[self.start..], 0);
+        if fcntl_setfl(&throttled.file, OFlags::DIRECT).is_ok() {
             // Some file systems reject only the write. The usual write below reports all other errors.
-            let _ = paced.pace.pause_after(|| paced.file.write(chunk).map(|bytes| written = bytes));
-            fcntl_setfl(&paced.file, OFlags::empty())?;
+            let _ = throttled.throttle.pause_after(|| throttled.file.write(chunk).map(|bytes| written = bytes));
+            fcntl_setfl(&throttled.file, OFlags::empty())?;
         }
-        paced.write(&chunk[written..])
+        throttled.write(&chunk[written..])
     }
 
     pub(crate) fn finish(&mut self) -> io::Result<()> {
-        self.paced.write(&self.buffer[self.start..])?;
-        self.paced.finish()
+        self.throttled.write(&self.buffer[self.start..])?;
+        self.throttled.finish()
     }
 }
 
@@ -153,9 +153,9 @@ pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     // Readahead would send larger requests than the chunks. The read also works without this advice.
     let _ = fadvise(&file, 0, None, Advice::Random);
     let mut content = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
-    let (mut pace, mut unread) = (Pace::START, &mut content[..]);
-    while let Some(chunk) = unread.split_off_mut(..pace.chunk_bytes) {
-        pace.pause_after(|| file.read_exact(chunk))?;
+    let (mut throttle, mut unread) = (IoThrottle::START, &mut content[..]);
+    while let Some(chunk) = unread.split_off_mut(..throttle.chunk_bytes) {
+        throttle.pause_after(|| file.read_exact(chunk))?;
     }
     file.read_exact(unread)?;
     evict(&file);
@@ -173,10 +173,10 @@ mod tests {
 
     /// Returns the sizes in KiB that follow chunks of these durations in milliseconds.
     fn sizes_after<const N: usize>(durations: [u64; N]) -> [usize; N] {
-        let mut pace = Pace::START;
+        let mut throttle = IoThrottle::START;
         durations.map(|millis| {
-            pace.record(Duration::from_millis(millis));
-            pace.chunk_bytes >> 10
+            throttle.record(Duration::from_millis(millis));
+            throttle.chunk_bytes >> 10
         })
     }
 
@@ -190,18 +190,18 @@ mod tests {
 
     #[test]
     fn a_disk_with_a_low_bandwidth_keeps_small_chunks() {
-        let mut pace = Pace::START;
+        let mut throttle = IoThrottle::START;
         for _ in 0..100 {
             // A latency of 1 ms, and 125 MB/s.
-            pace.record(Duration::from_micros(1000 + pace.chunk_bytes as u64 / 125));
+            throttle.record(Duration::from_micros(1000 + throttle.chunk_bytes as u64 / 125));
         }
-        assert_eq!(pace.chunk_bytes, CHUNK_BYTES_MIN);
+        assert_eq!(throttle.chunk_bytes, CHUNK_BYTES_MIN);
     }
 
     #[test]
     fn a_pause_is_twice_as_long_as_its_chunk_up_to_a_limit() {
-        let mut pace = Pace::START;
-        let pauses = [1, 30, 5000].map(|millis| pace.record(Duration::from_millis(millis)).as_millis());
+        let mut throttle = IoThrottle::START;
+        let pauses = [1, 30, 5000].map(|millis| throttle.record(Duration::from_millis(millis)).as_millis());
         assert_eq!(pauses, [2, 60, 100]);
     }
 
@@ -209,14 +209,14 @@ mod tests {
     fn writes_of_any_size_keep_their_order_and_leave_less_than_a_chunk_unflushed() {
         let folder = tempfile::tempdir().unwrap();
         let (path, mut content) = (folder.path().join("data/file"), Vec::new());
-        let mut file = PacedFile::create(&path).unwrap();
+        let mut file = ThrottledFile::create(&path).unwrap();
         for size in [0, CHUNK_BYTES_MIN, 1, CHUNK_BYTES_MIN - 2, 7, 3 * CHUNK_BYTES_MIN] {
             let bytes = Vec::from_iter((content.len()..).take(size).map(|at| (at % 251) as u8));
             file.write(&bytes).unwrap();
-            assert!(file.unflushed_bytes < file.pace.chunk_bytes);
+            assert!(file.unflushed_bytes < file.throttle.chunk_bytes);
             content.extend(bytes);
         }
-        assert!(file.pace.recent[0] < Duration::MAX);
+        assert!(file.throttle.recent[0] < Duration::MAX);
         file.finish().unwrap();
         assert!(fs::read(&path).unwrap() == content && read(&path).unwrap() == content);
     }
