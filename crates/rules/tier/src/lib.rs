@@ -6,9 +6,13 @@
 
 #![warn(clippy::missing_errors_doc)]
 
+pub mod adoption;
 pub mod backup;
+pub mod deletion;
 pub mod erasure;
+pub mod gap;
 pub mod manifests;
+pub mod operation;
 pub mod owner;
 pub mod restore;
 pub mod retention;

@@ -46,6 +46,12 @@ pub fn needs_trim(manifest: &TierManifest, start: i64) -> bool {
     manifest.objects.first().is_some_and(|first| first.end_offset <= start || manifest.log_start_offset < start)
 }
 
+/// Returns whether an empty manifest may replace a damaged one. That makes all its objects garbage, so the start must
+/// have passed all their records.
+pub fn may_replace_damaged(pointer: &TierPointer) -> bool {
+    pointer.start == pointer.end
+}
+
 /// Returns the pointer for a manifest. It starts at `start`, or at the manifest's start if that is higher.
 pub fn pointer_to(manifest: &TierManifest, name: ManifestName, start: i64) -> TierPointer {
     let (start, objects) = (start.max(manifest.log_start_offset), &manifest.objects);

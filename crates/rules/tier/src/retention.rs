@@ -102,3 +102,16 @@ impl Untiered {
         &self.closed[..self.with_later_bytes(&[]).take_while(is_due).count()]
     }
 }
+
+/// Returns the log start offset after DeleteRecords at `offset`. The first pointer starts with the local log. Later,
+/// the local start means nothing, because local retention moves it.
+pub fn start_after_deletion(offset: i64, pointer_start: Option<i64>, local_start: i64) -> i64 {
+    offset.max(pointer_start.unwrap_or(local_start))
+}
+
+/// Returns the offset below which local retention may delete from a log that continues the tier. `None` until the
+/// broker has seen a manifest: with a wrong address of the store, it could not serve these records as the leader.
+pub fn local_deletion_limit(pointer: &TierPointer, has_seen_manifest: bool) -> Option<i64> {
+    let is_empty = pointer.start >= pointer.end;
+    (is_empty || has_seen_manifest).then_some(pointer.end)
+}

@@ -48,6 +48,33 @@ impl Standing {
     }
 }
 
+/// A log that its replica discards, because it does not continue the tier.
+#[derive(Clone, Debug)]
+pub struct DiscardedLog<'a> {
+    /// Why the replica discards it.
+    pub standing: Standing,
+    /// Whether the controller could elect the replica cleanly.
+    pub has_committed_records: bool,
+    /// From the local log start offset to the high watermark.
+    pub committed: Range<i64>,
+    /// The leader epochs of the log, ascending.
+    pub epochs: &'a [TierEpoch],
+}
+
+impl DiscardedLog<'_> {
+    /// Returns the offset from which the replica saves its records: they may be committed, and the tier may lack them.
+    pub fn first_to_save(self, pointer: &TierPointer, tier: &[TierEpoch]) -> Option<i64> {
+        // A node that starts from an old directory repeats the lost leader epochs, so equal ones prove nothing.
+        if self.has_committed_records {
+            return Some(self.committed.start);
+        }
+        match self.standing {
+            Standing::Contradicts => first_replaced(pointer, tier, self.epochs, self.committed),
+            Standing::Behind | Standing::Continues => first_difference(tier, self.epochs, self.committed),
+        }
+    }
+}
+
 /// Returns the first of these offsets at which a log has another leader epoch than the tier. Both lists ascend.
 pub fn first_difference(tier: &[TierEpoch], log: &[TierEpoch], offsets: Range<i64>) -> Option<i64> {
     let epoch_at = |epochs: &[TierEpoch], offset| {

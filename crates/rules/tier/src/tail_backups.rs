@@ -105,3 +105,24 @@ pub fn continuation(
 pub fn is_garbage(key: &str, tier_end: i64) -> bool {
     key.split('#').next().and_then(TailBackupName::parse).is_some_and(|name| name.end_offset <= tier_end)
 }
+
+/// When a leader deletes tail backups. It lags by one round: if a new start has moved the tier's end, a restore needs
+/// the tail backups until the metadata backup has that start.
+#[derive(Debug, Default)]
+pub struct DeletionSchedule {
+    previous_tier_end: i64,
+    deleted_below: i64,
+}
+
+impl DeletionSchedule {
+    /// Returns the offset for [`is_garbage`], if this round has something to delete.
+    pub fn due_below(&self) -> Option<i64> {
+        (self.deleted_below < self.previous_tier_end).then_some(self.previous_tier_end)
+    }
+
+    /// Notes a successful round, and the tier's end at its beginning.
+    pub fn note_round(&mut self, tier_end: i64) {
+        self.deleted_below = self.previous_tier_end;
+        self.previous_tier_end = tier_end;
+    }
+}

@@ -1,7 +1,11 @@
 //! Tests of the formats and the rules of the tier.
 
+mod adoption;
 mod backup;
+mod deletion;
 mod formats;
+mod gap;
+mod operation;
 mod owner;
 mod reading;
 mod restore;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use protocol::messages::{TierAbort, TierEpoch, TierIndex, TierPointer};
 use tier::start::Standing::{self, Behind, Continues, Contradicts};
-use tier::start::{first_difference, first_replaced, needs_marker, was_aborted};
+use tier::start::{DiscardedLog, first_difference, first_replaced, needs_marker, was_aborted};
 
 fn epoch((epoch, start_offset): (i32, i64)) -> TierEpoch {
     TierEpoch { epoch, start_offset }
@@ -77,4 +77,23 @@ fn a_log_that_contradicts_the_tier_loses_only_its_committed_records() {
 
     let expired = TierPointer { start: 10, ..pointer };
     assert_eq!([0..6, 0..11].map(|committed| first_replaced(&expired, &[], &log, committed)), [None, Some(10)]);
+}
+
+#[test]
+fn a_discarded_log_saves_the_committed_records_that_the_tier_may_lack() {
+    let pointer = TierPointer { end: 10, last_epoch: 3, ..TierPointer::default() };
+    let tier = [(1, 0), (3, 6)].map(epoch);
+    let epochs = [epoch((1, 0))];
+    let cases = [
+        ("a follower that lags", Behind, false, 2..6, None),
+        ("an electable replica with equal epochs", Behind, true, 2..6, Some(2)),
+        ("a short log with another epoch", Behind, false, 2..8, Some(6)),
+        ("an ordinary failover", Contradicts, false, 2..6, None),
+        ("an unclean election", Contradicts, false, 2..12, Some(6)),
+        ("an electable replica with another epoch", Contradicts, true, 2..12, Some(2)),
+    ];
+    for (case, standing, has_committed_records, committed, expected) in cases {
+        let log = DiscardedLog { standing, has_committed_records, committed, epochs: &epochs };
+        assert_eq!(log.first_to_save(&pointer, &tier), expected, "{case}");
+    }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::tier::Folder;
+use ::tier::deletion::{may_delete_backups, may_delete_topic};
 use metadata::{Image, Tiers};
 use protocol::messages::{CommitTierRequest, TierDeletionRecord};
 use store::StoreError;
@@ -47,7 +48,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
 /// Deletes a topic's folder, and after the last tiered topic also the backups. Returns false if the metadata did not confirm it.
 pub(super) async fn sweep(node: &Node, seen: &Tiers, deletion: &TierDeletionRecord) -> Result<bool, StoreError> {
     let &TierDeletionRecord { topic_id, generation, .. } = deletion;
-    let is_deleted = |tiers: &Tiers| tiers.id() == seen.id() && tiers.deletion(topic_id, generation).is_some();
+    let is_deleted = |current: &Tiers| may_delete_topic(seen, current, deletion);
     let topic = Folder::of_topic(&node.cluster_id, topic_id, generation);
     // The listing of a whole topic can be too large.
     for partition in node.tier_store()?.folders(&topic).await? {
@@ -55,9 +56,8 @@ pub(super) async fn sweep(node: &Node, seen: &Tiers, deletion: &TierDeletionReco
             return Ok(false);
         }
     }
-    let is_unused = |tiers: &Tiers| tiers.topics().next().is_none();
-    match seen.id().filter(|_| is_unused(seen)) {
-        Some(id) => delete_if(node, &::tier::backup::prefix(&node.cluster_id, id), is_unused).await,
+    match seen.id().filter(|_| may_delete_backups(seen)) {
+        Some(id) => delete_if(node, &::tier::backup::prefix(&node.cluster_id, id), may_delete_backups).await,
         None => Ok(true),
     }
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ::tier::retention::{Extent, Limits, Untiered};
+use ::tier::retention::{Extent, Limits, Untiered, start_after_deletion};
 use protocol::ErrorCode;
 use protocol::messages::TierPointer;
 use storage::{Log, SegmentPart, StorageError};
@@ -22,10 +22,10 @@ pub(crate) async fn delete_below(node: &Node, partition: &Partition, offset: i64
     if published.image.tiers.pointer(id.0, id.1).is_some_and(|pointer| pointer.start >= offset) {
         return Ok(());
     }
-    // The first pointer starts with the log. Read the log first, because any pointer lets local retention move it.
+    // Read the log first, because any pointer lets local retention move its start.
     let local_start = partition.log.local_log_start_offset();
     let committed = node.quorum.image().image.tiers.pointer(id.0, id.1).map(|pointer| pointer.start);
-    let pointer = starting_at(offset.max(committed.unwrap_or(local_start)));
+    let pointer = starting_at(start_after_deletion(offset, committed, local_start));
     let term = Term { id, generation, leader_epoch: partition.leader_epoch };
     // Clients repeat the request after this error.
     term.commit(node, "", &pointer).await.map_err(|_| ErrorCode::NotLeaderOrFollower)

@@ -9,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ::tier::Folder;
-use ::tier::start::{Standing, first_difference, first_replaced, needs_marker};
+use ::tier::retention::local_deletion_limit;
+use ::tier::start::{DiscardedLog, Standing, needs_marker};
 use protocol::messages::{TierEpoch, TierPointer};
 use protocol::records::end_txn_marker;
 use storage::{AppendError, AppendInfo, FullTruncation, Log, LogDir, Origin, ProducerEntry, StorageError};
@@ -130,10 +131,11 @@ impl Starts {
         (*folder == current.folder && pointer.end <= current.pointer.end).then_some((pointer, end.as_ref()?))
     }
 
-    /// A broker with a wrong address of the store keeps its segments, because it could not serve their records as the leader.
+    /// Returns the limit of local retention. Requests the manifest if the limit waits for it.
     fn stored_end(&self, &TieredLog { id, tiered, .. }: &TieredLog<'_>) -> i64 {
-        if !tiered.has_records() || self.seen.get(&id) == Some(&tiered.folder) {
-            return tiered.pointer.end;
+        let has_seen_manifest = self.seen.get(&id) == Some(&tiered.folder);
+        if let Some(limit) = local_deletion_limit(&tiered.pointer, has_seen_manifest) {
+            return limit;
         }
         self.tier.loads.manifests.put(id, Wanted::Manifest);
         0
@@ -187,13 +189,12 @@ impl TieredLog<'_> {
         let (log, start) = (self.log, self.log.local_log_start_offset());
         let own = tier_epochs(&log.epochs());
         let committed = start..log.high_watermark();
-        let offset = match standing {
-            // A node that starts from an old directory repeats the lost leader epochs, so equal ones prove nothing.
-            _ if self.known.has_committed_records(self.node_id) => Some(start),
-            Standing::Contradicts => first_replaced(pointer, epochs, &own, committed),
-            _ => first_difference(epochs, &own, committed),
-        };
-        offset.map_or(Ok(()), |offset| save_replaced(&self.directory.dir, log, offset))
+        let has_committed_records = self.known.has_committed_records(self.node_id);
+        let discarded = DiscardedLog { standing, has_committed_records, committed, epochs: &own };
+        if let Some(offset) = discarded.first_to_save(pointer, epochs) {
+            save_replaced(&self.directory.dir, log, offset)?;
+        }
+        Ok(())
     }
 
     /// Returns the transactions of a leader that began in the tier. They have ended, but this log lacks their markers.

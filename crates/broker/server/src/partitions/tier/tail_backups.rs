@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ::tier::seal;
-use ::tier::tail_backups::{self, TAIL_BACKUP_BYTES, TailBackupName};
+use ::tier::tail_backups::{self, DeletionSchedule, TAIL_BACKUP_BYTES, TailBackupName};
 use bytes::Bytes;
 use protocol::messages::TierTailBackup;
 use storage::{ExportError, Log};
@@ -37,15 +37,13 @@ struct TailBackupWriter<'a> {
     end: Option<i64>,
     /// The log's end in the first round. Former leaders can have committed the records below it.
     inherited_end: Option<i64>,
-    /// The tier's end in the previous round.
-    previous_tier_end: i64,
-    deleted_below: i64,
+    deletions: DeletionSchedule,
 }
 
 /// Never returns. An idle partition sends no requests.
 pub(super) async fn run(leader: &Leader) {
     let mut writer =
-        TailBackupWriter { leader, end: None, inherited_end: None, previous_tier_end: 0, deleted_below: 0 };
+        TailBackupWriter { leader, end: None, inherited_end: None, deletions: DeletionSchedule::default() };
     let mut failures = 0;
     loop {
         let (begin, interval) = (Instant::now(), Duration::from_millis(leader.node.config().tier.backup_interval_ms));
@@ -140,16 +138,15 @@ impl TailBackupWriter<'_> {
         Ok(name.end_offset)
     }
 
-    /// Lags by one round. If a new start has moved the tier's end, a restore needs the tail backups until the metadata backup has that start.
     async fn delete_garbage(&mut self) -> Result<(), TierError> {
         let tier_end = self.tier_end();
-        if self.deleted_below < self.previous_tier_end {
+        if let Some(offset) = self.deletions.due_below() {
             let _turn = self.leader.tier.tail_backups.0.acquire().await;
             let mut keys = list(self.leader).await?;
-            keys.retain(|key| tail_backups::is_garbage(key, self.previous_tier_end));
+            keys.retain(|key| tail_backups::is_garbage(key, offset));
             self.leader.node.tier_store()?.delete(&keys).await?;
         }
-        (self.deleted_below, self.previous_tier_end) = (self.previous_tier_end, tier_end);
+        self.deletions.note_round(tier_end);
         Ok(())
     }
 }

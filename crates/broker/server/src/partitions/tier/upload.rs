@@ -1,9 +1,13 @@
 //! The leader's writes to the store, one operation at a time. Each stores its objects, then a manifest, and then commits the pointer.
 //! Only a commit makes a file garbage, so a crash or a new leader can interrupt any step.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use ::tier::adoption::{self, Overlap};
+use ::tier::gap::{self, Answer, Resolution};
 use ::tier::manifests::{self, Listing};
+use ::tier::operation::{self, Due, LeaderLog, Operation};
 use ::tier::retention::Extent;
 use ::tier::schedule::Schedule;
 use ::tier::{ManifestName, ObjectBuilder, seal_twice};
@@ -29,21 +33,40 @@ pub(super) struct Copier<'a> {
     pub(super) undeleted: Option<TierError>,
 }
 
-enum Operation {
-    /// Begins with its own sweep, so that the receipt shows each error.
-    Erase,
-    Sweep,
-    /// Commits an empty manifest before any record. A listing then recognizes a wrong store, and tells the first object from a failed upload.
-    Begin,
-    /// Drops the objects below an offset.
-    Trim(i64),
-    /// Finds the records between the tier's end and the local start.
-    Bridge(Arc<Partition>),
-    Upload(Arc<Partition>, Extent),
+/// The source of the facts for [`operation::next`].
+struct LedPartition<'a> {
+    leader: &'a Leader,
+    partition: Arc<Partition>,
 }
 
-impl Copier<'_> {
-    pub(super) fn new(leader: &Leader) -> Copier<'_> {
+impl LeaderLog for LedPartition<'_> {
+    fn local_log_start_offset(&self) -> i64 {
+        self.partition.log.local_log_start_offset()
+    }
+
+    fn high_watermark(&self) -> i64 {
+        self.partition.log.high_watermark()
+    }
+
+    fn last_stable_offset(&self) -> i64 {
+        self.partition.log.last_stable_offset()
+    }
+
+    fn durable_end_offset(&self) -> i64 {
+        self.partition.log.durable_end_offset()
+    }
+
+    fn due_segment_above(&self, offset: i64) -> Option<Extent> {
+        self.leader.progress.lock().waiting.range(offset + 1..).next().map(|(_, &(segment, _))| segment)
+    }
+
+    fn is_copy_disabled(&self) -> bool {
+        self.leader.settings(&self.partition).tier.is_copy_disabled
+    }
+}
+
+impl<'a> Copier<'a> {
+    pub(super) fn new(leader: &'a Leader) -> Copier<'a> {
         Copier { leader, schedule: Schedule::default(), clean_tail_backups: CleanTailBackups::new(), undeleted: None }
     }
 
@@ -89,53 +112,42 @@ impl Copier<'_> {
             }
             Operation::Begin => self.commit(&pointer, self.next_name(&pointer), TierManifest::default()).await?,
             Operation::Trim(start) => self.trim(&pointer, start).await?,
-            Operation::Bridge(partition) => self.bridge(&pointer, &partition).await?,
-            Operation::Upload(partition, segment) => self.upload(&pointer, &partition, segment, None).await?,
+            Operation::ResolveGap(led) => self.resolve_gap(&pointer, &led.partition).await?,
+            Operation::Upload(led, segment) => self.upload(&pointer, &led.partition, segment, None).await?,
         }
         Ok(true)
     }
 
-    fn next_operation(&mut self) -> Option<(TierPointer, Operation)> {
-        let (pointer, now_ms) = (self.leader.pointer()?, self.leader.node.host.clock.uptime_ms());
-        let partition = self.leader.partition();
-        let delay_ms = partition.as_ref().map_or(i64::MAX, |led| led.log.config().file_delete_delay_ms);
-        let operation = match self.schedule.due_trim(pointer.start, delay_ms, now_ms) {
-            _ if self.has_erasures(now_ms) => Operation::Erase,
-            _ if self.schedule.is_sweep_due(now_ms) => Operation::Sweep,
-            Some(start) => Operation::Trim(start),
-            None => match partition? {
-                partition if partition.log.local_log_start_offset() > pointer.end => Operation::Bridge(partition),
-                partition if pointer.manifest.is_empty() => {
-                    let is_needed = partition.log.high_watermark() > pointer.end
-                        && !self.leader.settings(&partition).tier.is_copy_disabled;
-                    is_needed.then_some(Operation::Begin)?
-                }
-                partition => Operation::Upload(Arc::clone(&partition), self.next_segment(&partition, pointer.end)?),
-            },
+    fn next_operation(&mut self) -> Option<(TierPointer, Operation<LedPartition<'a>>)> {
+        let leader = self.leader;
+        let pointer = leader.pointer()?;
+        let now_ms = leader.node.host.clock.uptime_ms();
+        let led = leader.partition().map(|partition| LedPartition { leader, partition });
+        let delay_ms = led.as_ref().map_or(i64::MAX, |led| led.partition.log.config().file_delete_delay_ms);
+        let due = Due {
+            erasure: self.has_erasures(now_ms),
+            sweep: self.schedule.is_sweep_due(now_ms),
+            trim: self.schedule.due_trim(pointer.start, delay_ms, now_ms),
         };
+        let operation = operation::next(&pointer, due, led)?;
         Some((pointer, operation))
     }
 
-    /// A power failure must not take tiered records from a log that acknowledges before the flush.
-    fn next_segment(&self, partition: &Partition, from: i64) -> Option<Extent> {
-        let (_, &(segment, _)) = self.leader.progress.lock().waiting.range(from + 1..).next()?;
-        let is_stable =
-            segment.end_offset <= partition.log.last_stable_offset().min(partition.log.durable_end_offset());
-        (is_stable && !self.leader.settings(partition).tier.is_copy_disabled).then_some(segment)
+    fn local_start(&self) -> Option<i64> {
+        self.leader.partition().map(|led| led.log.local_log_start_offset())
     }
 
     /// Compares the folder with the pointer. Returns true if it has deleted all garbage. Otherwise it may have committed another pointer.
     pub(super) async fn sweep(&mut self) -> Result<bool, TierError> {
         let Leader { node, folder, .. } = self.leader;
-        let local_start = self.leader.partition().map(|partition| partition.log.local_log_start_offset());
+        let local_start = self.local_start();
         let pointer = self.leader.pointer().ok_or(ExportError::Changed)?;
         let listed = node.tier_store()?.list(folder.as_str()).await?;
         let listing = Listing::new(folder, &pointer, listed.into_iter().map(|file| file.key));
-        let is_contradicted = listing.contradicts_pointer();
-        if (is_contradicted || local_start > Some(pointer.end)) && self.adopt(&pointer, &listing).await? {
+        if adoption::is_needed(&listing, &pointer, local_start) && self.adopt(&pointer, &listing).await? {
             return Ok(false);
         }
-        if is_contradicted {
+        if listing.contradicts_pointer() {
             return Err(TierError::OtherStore(folder.key(&pointer.manifest)));
         }
         let manifest = self.manifest(&pointer).await?;
@@ -151,8 +163,7 @@ impl Copier<'_> {
     /// Commits the newest complete manifest, if it is newer than the pointer.
     async fn adopt(&self, pointer: &TierPointer, listing: &Listing<'_>) -> Result<bool, TierError> {
         let Leader { node, tier, folder, .. } = self.leader;
-        // Another copy of the cluster also leaves newer manifests. But only the own commits let a log start above the pointer.
-        if self.leader.partition().is_none_or(|led| led.log.local_log_start_offset() <= pointer.end) {
+        if adoption::needs_ownership(pointer, self.local_start()) {
             node.tier_store()?.await_ownership().await?;
         }
         if node.published().image.tiers.is_barred() {
@@ -178,24 +189,23 @@ impl Copier<'_> {
         Ok(false)
     }
 
-    /// A leader from an old directory can reach the `end` of a lost manifest with other records of the same leader epoch. It then
-    /// seems to continue the tier, and local retention deletes them. A shorter log is saved when it starts from the tier.
-    /// Returns whether it has saved records.
+    /// Saves the leader's records that an adoption replaces. Returns whether there were any.
     async fn save_overlap(&self, old_end: i64, end: i64) -> Result<bool, TierError> {
         let Leader { node, tier, .. } = self.leader;
         let Some(led) = self.leader.partition() else { return Ok(false) };
-        // The check of the backups gives all later records another leader epoch.
-        if node.published().image.cluster.tier_caretaker() == Some(node.id) && !tier.checked_backups.initialized() {
-            return Err(ExportError::Changed.into());
+        let is_caretaker = node.published().image.cluster.tier_caretaker() == Some(node.id);
+        let must_check_backups = is_caretaker && !tier.checked_backups.initialized();
+        let local_start = led.log.local_log_start_offset();
+        match adoption::overlap(old_end..end, must_check_backups, local_start, || led.log.log_end_offset()) {
+            Overlap::Wait => Err(ExportError::Changed.into()),
+            Overlap::Ignore => Ok(false),
+            Overlap::SaveFrom(offset) => {
+                // A former leader also finds newer manifests.
+                self.leader.confirm_term().await?;
+                on_disk(move || Ok(save_replaced(&led.log_dir, &led.log, offset)?)).await?;
+                Ok(true)
+            }
         }
-        let from = old_end.max(led.log.local_log_start_offset());
-        let overlaps = from < end && end <= led.log.log_end_offset();
-        if overlaps {
-            // A former leader also finds newer manifests.
-            self.leader.confirm_term().await?;
-            on_disk(move || Ok(save_replaced(&led.log_dir, &led.log, from)?)).await?;
-        }
-        Ok(overlaps)
     }
 
     async fn trim(&mut self, pointer: &TierPointer, start: i64) -> Result<(), TierError> {
@@ -208,27 +218,32 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// The leader's retention was ahead when tiering began, or it has lost segments.
-    async fn bridge(&mut self, pointer: &TierPointer, partition: &Partition) -> Result<(), TierError> {
+    async fn resolve_gap(&mut self, pointer: &TierPointer, partition: &Partition) -> Result<(), TierError> {
         let local_start = partition.log.local_log_start_offset();
-        // A lost commit, or a start that has just risen, also explains the distance.
         self.sweep().await?;
-        if self.leader.pointer().as_ref() != Some(pointer) || local_start <= pointer.end {
+        if !gap::is_confirmed(pointer, self.leader.pointer().as_ref(), local_start) {
             return Ok(());
         }
-        if let Some(broker) = self.find_holder(partition, pointer.end, local_start).await {
-            return Err(TierError::LocalLog(format!(
-                "the leader of {} lacks the offsets {} to {}, which are not tiered yet. Broker {broker} may have them. Start it, or \
-                 make it the leader with `yeoul reassign-partitions`",
-                partition.log.id(),
-                pointer.end,
-                local_start - 1
-            )));
+        let answers = self.ask_replicas(pointer.end).await;
+        match gap::resolve(pointer, local_start, &answers) {
+            Resolution::HandOver(broker) => {
+                if let Some(replica) = &partition.replica {
+                    replica.hand_over(broker);
+                }
+                Err(missing_offsets(partition, pointer.end..local_start, broker))
+            }
+            Resolution::WaitFor(broker) => Err(missing_offsets(partition, pointer.end..local_start, broker)),
+            Resolution::RaiseStart => self.leader.raise_start(local_start).await,
+            Resolution::Accept => self.accept_gap(pointer, partition, local_start).await,
         }
-        if pointer.start == pointer.end {
-            return self.leader.raise_start(local_start).await;
-        }
-        // A higher start would delete the whole tier. An empty batch ends the gap, as after an accepted loss.
+    }
+
+    async fn accept_gap(
+        &mut self,
+        pointer: &TierPointer,
+        partition: &Partition,
+        local_start: i64,
+    ) -> Result<(), TierError> {
         let gap = Extent { end_offset: local_start, bytes: 0, max_timestamp: pointer.max_timestamp };
         self.upload(pointer, partition, gap, Some(manifests::end_of_gap(pointer, local_start))).await?;
         tracing::error!(
@@ -238,23 +253,22 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// Returns a replica that may have records between two offsets, and gives it the leadership if it confirms that.
-    async fn find_holder(&self, partition: &Partition, from: i64, below: i64) -> Option<i32> {
+    /// Asks each other replica for its records from an offset on.
+    async fn ask_replicas(&self, from: i64) -> Vec<Answer> {
         let Leader { node, term, .. } = self.leader;
-        let known = Arc::clone(node.published().image.topics.by_id(term.id.0)?.partition(term.id.1)?);
-        let mut holders = Vec::new();
+        let known = node.published().image.topics.by_id(term.id.0).and_then(|it| it.partition(term.id.1)).cloned();
+        // The topic is deleted, so the controller rejects any commit.
+        let Some(known) = known else { return Vec::new() };
+        let mut answers = Vec::new();
         for broker in known.replicas.iter().copied().filter(|id| *id != node.id) {
             let first_offset = match peer_reads::ask(node, broker, term.id, Wanted::Offset(from)).await {
                 Ok(RepairResponse::LacksBelow(offset)) => Some(offset),
                 Ok(RepairResponse::Batches(_)) => Some(from),
                 Ok(RepairResponse::DamagedBelow(_)) | Err(_) => None,
             };
-            let cannot_lead = first_offset.is_none() || !known.isr.contains(&broker);
-            holders.extend((first_offset < Some(below)).then_some((cannot_lead, first_offset, broker)));
+            answers.push(Answer { broker, is_in_sync: known.isr.contains(&broker), first_offset });
         }
-        let (cannot_lead, _, broker) = holders.into_iter().min()?;
-        partition.replica.iter().filter(|_| !cannot_lead).for_each(|replica| replica.hand_over(broker));
-        Some(broker)
+        answers
     }
 
     /// Extends the tier to the end of a segment. A `substitute` takes the place of all its batches.
@@ -349,7 +363,7 @@ impl Copier<'_> {
         }
         match tier.manifest(node, folder, &pointer.manifest).await {
             // The operator has skipped all its records, as the error advises.
-            Err(TierError::Damaged { .. }) if pointer.start == pointer.end => Ok(TierManifest::default()),
+            Err(TierError::Damaged { .. }) if manifests::may_replace_damaged(pointer) => Ok(TierManifest::default()),
             loaded => Ok(TierManifest::clone(&*loaded?)),
         }
     }
@@ -391,6 +405,16 @@ impl Copier<'_> {
         }
         true
     }
+}
+
+fn missing_offsets(partition: &Partition, offsets: Range<i64>, broker: i32) -> TierError {
+    TierError::LocalLog(format!(
+        "the leader of {} lacks the offsets {} to {}, which are not tiered yet. Broker {broker} may have them. Start \
+         it, or make it the leader with `yeoul reassign-partitions`",
+        partition.log.id(),
+        offsets.start,
+        offsets.end - 1
+    ))
 }
 
 fn abort(AbortedTransaction { producer_id, first_offset, last_offset, .. }: AbortedTransaction) -> TierAbort {
