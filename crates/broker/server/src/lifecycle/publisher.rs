@@ -314,7 +314,7 @@ impl Publisher {
     /// Applies the partitions that this broker has or should have, and the topics of the coordinators. Skips the rest of a large cluster.
     fn apply_local_topics(&mut self, committed: &CommittedImage) {
         let topics = &committed.image.topics;
-        if self.is_witness() {
+        if self.config.load().node.roles.witness {
             return topics.iter().for_each(|topic| self.apply_topic(committed, topic));
         }
         let logs: Vec<_> = self.directories.online().flat_map(|opened| opened.dir.logs()).collect();
@@ -407,6 +407,7 @@ impl Publisher {
         if let Some(coordinators) = self.coordinators_of(&topic.name) {
             coordinators.set_partition_count(i32::try_from(topic.partition_count()).unwrap_or(i32::MAX));
         }
+        let kind = self.replica_kind(committed, topic);
         let assigned = |&number: &i32| {
             let known = topic.partition(number)?;
             Some(Assigned {
@@ -415,11 +416,12 @@ impl Publisher {
                 settings: &settings,
                 number,
                 known,
+                kind,
                 is_new: may_be_new && known.partition_epoch == 0,
             })
         };
         let partitions = numbers.iter().filter_map(assigned);
-        if self.is_witness() {
+        if kind == ReplicaKind::Witness {
             return self.apply_as_witness(partitions);
         }
         let mut removed = Vec::new();
@@ -432,8 +434,14 @@ impl Publisher {
         self.delete_logs(&removed);
     }
 
-    fn is_witness(&self) -> bool {
-        self.config.load().node.roles.witness
+    fn replica_kind(&self, committed: &CommittedImage, topic: &Topic) -> ReplicaKind {
+        if self.config.load().node.roles.witness {
+            ReplicaKind::Witness
+        } else if committed.image.tiers.generation(topic.id).is_some() {
+            ReplicaKind::Tiered
+        } else {
+            ReplicaKind::Local
+        }
     }
 
     /// Discards the logs that the witness no longer needs, and then creates those for the partitions that lack a broker.
@@ -483,8 +491,9 @@ impl Publisher {
         }
         let LocatedLog { log, directory, former } = self.log_of(assigned)?;
         let name = log.id().topic_partition();
-        let tiered = Tiered::in_image(&assigned.committed.image, &self.cluster_id, (topic.id, number));
-        if let Some(tiered) = tiered.filter(|_| !self.is_witness()) {
+        if assigned.kind == ReplicaKind::Tiered
+            && let Some(tiered) = Tiered::in_image(&assigned.committed.image, &self.cluster_id, (topic.id, number))
+        {
             self.apply_tiered(assigned, &log, directory, tiered)?;
         } else {
             log.set_tier(0, 0);
@@ -533,7 +542,7 @@ impl Publisher {
             log.become_leader(known.leader_epoch)?;
             return Ok(None);
         }
-        if known.leader == self.node_id && !self.is_witness() {
+        if known.leader == self.node_id && assigned.kind != ReplicaKind::Witness {
             log.extend_first_epoch()?;
         }
         // The witness is not among these replicas. Its records begin after those that all brokers have.
@@ -627,9 +636,11 @@ impl Publisher {
         let Assigned { topic, settings, number, known, .. } = *replica;
         let assigned = known.directory_of(self.node_id);
         let mut config = log_settings::of_topic(&topic.name, settings, &self.decompressed_bytes);
-        let generation = replica.committed.image.tiers.generation(topic.id);
-        config.local_retention = generation.map(|_| log_settings::local_retention(settings));
-        let config = if self.is_witness() { log_settings::of_witness(config) } else { config };
+        match replica.kind {
+            ReplicaKind::Local => {}
+            ReplicaKind::Tiered => config.local_retention = Some(log_settings::local_retention(settings)),
+            ReplicaKind::Witness => config = log_settings::of_witness(config),
+        }
         let id = TopicIdPartition::new(Arc::clone(&topic.name), topic.id, number);
         let partition = id.topic_partition();
         let mut former = None;
@@ -671,7 +682,7 @@ impl Publisher {
             }
             made => made,
         }?;
-        if directory.id != assigned && !self.is_witness() {
+        if directory.id != assigned && replica.kind != ReplicaKind::Witness {
             let (topic_id, partition, directory) = (topic.id, number, directory.id);
             // The receiver is gone if the broker is stopping.
             let _ = self.assigned.send(Assignment { topic_id, partition, directory });
@@ -705,6 +716,17 @@ impl Publisher {
     }
 }
 
+/// Which records of its partition a replica keeps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReplicaKind {
+    /// All records.
+    Local,
+    /// The newer records. The tier has the older ones, once the leader has committed a pointer.
+    Tiered,
+    /// Only the records that a broker may lack. It never starts from the tier.
+    Witness,
+}
+
 /// A replica that the metadata assigns to this broker.
 #[derive(Clone, Copy)]
 struct Assigned<'a> {
@@ -713,13 +735,15 @@ struct Assigned<'a> {
     settings: &'a TopicConfig,
     number: i32,
     known: &'a metadata::Partition,
+    kind: ReplicaKind,
     is_new: bool,
 }
 
 impl Assigned<'_> {
     /// Whether the other replicas have all committed records, so that this one can start empty.
     fn is_dispensable(&self, node_id: i32) -> bool {
-        let (known, is_witness) = (self.known, !self.known.replicas.contains(&node_id));
+        let known = self.known;
+        let is_witness = self.kind == ReplicaKind::Witness;
         !known.has_committed_records(node_id) && (is_witness || known.isr.len() >= in_sync_min(self.settings, known))
     }
 
