@@ -95,7 +95,7 @@ impl<'a> TopicRules<'a> {
             complete_by_election(&mut new);
             self.remember_last_leader(old, &mut new);
             replace_removed_last_leader(&mut new);
-            debug_assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is in sync");
+            assert!(new.leader == NO_LEADER || new.isr.contains(&new.leader), "the leader is not in sync: {new:?}");
         }
         (new != *old).then(|| self.record(number, old, new))
     }

@@ -193,6 +193,7 @@ fn commit_pointer(image: &Image, request: &CommitTierRequest) -> Result<Vec<Meta
     }
     let old = image.tiers.pointer(topic_id, partition);
     let pointer = next_pointer(old.unwrap_or(&TierPointer::default()), request)?;
+    assert_advances(old, &pointer);
     // Metadata from a backup can be older than the tier. New records need a leader epoch above those of the tier.
     let election = match pointer.last_epoch {
         known if known <= state.leader_epoch => None,
@@ -203,8 +204,18 @@ fn commit_pointer(image: &Image, request: &CommitTierRequest) -> Result<Vec<Meta
     Ok(election.into_iter().chain(record).collect())
 }
 
+/// A lower start would bring deleted records back. A lower end would lose those that local retention has deleted.
+fn assert_advances(old: Option<&TierPointer>, new: &TierPointer) {
+    assert!((0..=new.end).contains(&new.start), "the tier has the offsets {} to {}", new.start, new.end);
+    if let Some(old) = old {
+        assert!(new.start >= old.start, "the start of the tier falls from {} to {}", old.start, new.start);
+        assert!(new.end >= old.end, "the end of the tier falls from {} to {}", old.end, new.end);
+    }
+}
+
 /// Replaces a partition, because a change record raises the leader epoch only by one.
 pub(crate) fn with_leader_epoch(old: PartitionRecord, leader_epoch: i32) -> MetadataRecord {
+    assert!(leader_epoch >= old.leader_epoch, "the leader epoch falls from {} to {leader_epoch}", old.leader_epoch);
     PartitionRecord { leader_epoch, partition_epoch: old.partition_epoch.saturating_add(1), ..old }.into()
 }
 

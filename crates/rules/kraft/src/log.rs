@@ -145,6 +145,7 @@ impl Log {
     }
 
     pub(crate) fn truncate(&mut self, end_offset: i64) {
+        assert!(end_offset <= self.end, "a truncation extends the log from {} to {end_offset}", self.end);
         self.epochs.retain(|epoch| epoch.start_offset < end_offset);
         self.end = end_offset;
         self.flushed = self.flushed.min(end_offset);

@@ -316,6 +316,8 @@ impl Machine {
             "records up to {offset} are committed, but the log ends at {}",
             self.log.end()
         );
+        let flushed = self.log.flushed();
+        assert!(offset <= flushed, "the high watermark {offset} is above the flushed end {flushed}");
         self.high_watermark = offset;
         self.effect(Effect::RaiseHighWatermark(offset));
     }

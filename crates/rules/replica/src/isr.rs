@@ -97,7 +97,7 @@ impl Isr {
     }
 
     pub(crate) fn propose(&mut self, members: Vec<IsrMember>, request: u64) {
-        debug_assert!(self.can_propose(), "one AlterPartition request at a time");
+        assert!(self.can_propose(), "a new ISR is proposed before the last proposal is settled");
         self.proposal = Some(Proposal { members, request, lost_request: false });
     }
 

@@ -400,6 +400,7 @@ impl Replica {
     fn raise_high_watermark(&mut self, offset: i64, log: &LogOffsets) {
         if offset > self.high_watermark {
             assert!(offset <= log.end, "the high watermark {offset} is above the log end {}", log.end);
+            assert!(offset <= log.flushed, "the high watermark {offset} is above the flushed end {}", log.flushed);
             self.high_watermark = offset;
             self.effects.push_back(Effect::RaiseHighWatermark { offset });
         }

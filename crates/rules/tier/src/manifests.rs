@@ -10,7 +10,11 @@ use protocol::records::{BatchBuilder, BatchHeader, empty_batch};
 use crate::{Folder, ManifestName, number_of};
 
 /// Adds an object and the leader epochs of its batches. If it does not continue the other objects, the start has passed them all.
+///
+/// # Panics
+/// If the new object has no offsets. The older entries come from the store, so no assertion depends on them.
 pub fn append(manifest: &mut TierManifest, object: TierObject, epochs: impl IntoIterator<Item = TierEpoch>) {
+    assert!(object.base_offset < object.end_offset, "an object without offsets: {object:?}");
     if manifest.objects.last().is_none_or(|last| last.end_offset != object.base_offset) {
         trim(manifest, i64::MAX);
     }
@@ -25,7 +29,11 @@ pub fn append(manifest: &mut TierManifest, object: TierObject, epochs: impl Into
 }
 
 /// Returns a batch without records that continues the tier up to `end_offset`, so that consumers pass offsets that no replica has.
+///
+/// # Panics
+/// If there is no gap.
 pub fn end_of_gap(pointer: &TierPointer, end_offset: i64) -> Bytes {
+    assert!(end_offset > pointer.end, "a gap ends at {end_offset}, but the tier only at {}", pointer.end);
     let built = BatchBuilder::new(end_offset - 1, Compression::None).leader_epoch(pointer.last_epoch).build();
     empty_batch(&BatchHeader {
         last_offset_delta: 0,

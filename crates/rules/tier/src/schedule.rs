@@ -42,7 +42,11 @@ impl Schedule {
     }
 
     /// Notes that the result of [`due_trim`](Schedule::due_trim) is committed.
+    ///
+    /// # Panics
+    /// If an earlier trim had a higher offset.
     pub fn note_trim(&mut self, start: i64) {
+        assert!(start >= self.trimmed, "a trim below {start} follows one below {}", self.trimmed);
         (self.trimmed, self.raised) = (start, None);
     }
 }

@@ -171,6 +171,7 @@ impl<'a> Copier<'a> {
         }
         for name in listing.newer_manifests() {
             if let Some(newer) = listing.adoption(&*tier.manifest(node, folder, &name.to_string()).await?, name) {
+                assert!(newer.end >= pointer.end, "an adoption shortens the tier from {pointer:?} to {newer:?}");
                 let is_saved = self.save_overlap(pointer.end, newer.end).await?;
                 self.leader.commit(&pointer.manifest, &newer).await?;
                 // The log can reach the new end during the commit.
@@ -289,6 +290,7 @@ impl<'a> Copier<'a> {
         if object.max_timestamp < 0 {
             object.max_timestamp = segment.max_timestamp;
         }
+        assert_eq!(object.base_offset, pointer.end, "a new object does not continue the tier");
         manifests::append(&mut manifest, object, epochs);
         self.commit(pointer, name, manifest).await?;
         let mut progress = self.leader.progress.lock();
