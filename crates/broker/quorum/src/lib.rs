@@ -55,7 +55,6 @@
 #![warn(clippy::missing_errors_doc)]
 
 mod applied;
-mod blocking;
 mod changes;
 mod directories;
 mod driver;
@@ -78,10 +77,8 @@ mod shared;
 mod snapshots;
 mod voter_changes;
 mod voters;
-pub mod watch;
 mod wire;
 
-pub use crate::blocking::{Blocking, Unfinished, spawn_blocking};
 pub use crate::quorum::{Changed, Leadership, OtherVoters, Quorum};
 pub use directories::{LoadedDirectories, LoadedDirectory, VerifyError, load_directories};
 pub use error::QuorumError;

@@ -11,10 +11,10 @@ use metadata::Image;
 use protocol::Uuid;
 use protocol::messages::MetadataRecord;
 use storage::{Log, LogDir, TopicIdPartition};
+use tasks::{spawn_blocking, watch};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 
-use crate::blocking::spawn_blocking;
 use crate::changes::PendingChanges;
 use crate::driver::Driver;
 use crate::events::Call;
@@ -24,7 +24,7 @@ use crate::shared::{Phase, Shared};
 use crate::voters::{VoterStatus, machine_settings, reject_other_voters, voter, voter_ids};
 use crate::wire::METADATA_TOPIC;
 use crate::{
-    Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, election, watch,
+    Address, CommittedImage, Endpoint, MetadataListener, QuorumError, QuorumNetwork, QuorumSettings, election,
 };
 
 /// The number of received requests that can wait for the task of the quorum. Further callers wait in their own tasks.

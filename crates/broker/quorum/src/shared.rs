@@ -9,12 +9,12 @@ use host::Host;
 use host::threads::Mutex;
 use storage::files::FileError;
 use storage::{Log, LogDir};
+use tasks::{spawn_blocking, watch};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
-use crate::blocking::spawn_blocking;
 use crate::changes::{DiskFull, PendingChanges};
-use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, VoterStatus, watch};
+use crate::{CommittedImage, Leadership, QuorumError, QuorumNetwork, QuorumSettings, VoterStatus};
 
 /// Interval at which a full disk is checked for free space.
 pub(crate) const RETRY: Duration = Duration::from_millis(100);

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use crate::repository::rust_files;
 
-/// The crates in `crates/broker` that start threads or take locks.
-const SIMULATED: [&str; 3] = ["storage", "quorum", "server"];
+/// The crates of the broker that start threads or take locks.
+const SIMULATED: [&str; 4] = ["base/tasks", "broker/storage", "broker/quorum", "broker/server"];
 /// Parts of the standard library and of tokio whose behavior a seed cannot determine, and their replacements.
 const REPLACED: [(&str, &str); 12] = [
     ("std::thread::spawn", "host::threads::spawn"),
@@ -19,12 +19,12 @@ const REPLACED: [(&str, &str); 12] = [
     ("std::time::Instant", "host::threads::uptime"),
     ("std::collections::HashMap", "host::HashMap"),
     ("std::collections::HashSet", "host::HashSet"),
-    ("tokio::sync::watch", "quorum::watch"),
+    ("tokio::sync::watch", "tasks::watch"),
     ("RandomState", "host::Random"),
 ];
 
 fn simulated_sources() -> Vec<PathBuf> {
-    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../broker");
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     SIMULATED.iter().flat_map(|name| rust_files(&crates.join(name).join("src"))).collect()
 }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kraft::Input;
+use tasks::spawn_blocking;
 
 use super::Driver;
-use crate::blocking::spawn_blocking;
 use crate::events::{Event, WrittenSnapshot};
 use crate::shared::Phase;
 use crate::snapshots::{self, NewSnapshot};

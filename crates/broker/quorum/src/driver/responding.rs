@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kraft::messages::{Request, Response, ResponseBody, SnapshotPart};
 use kraft::{Input, Read, Token};
+use tasks::spawn_blocking;
 
 use super::Driver;
 use crate::applied::read_batches;
-use crate::blocking::spawn_blocking;
 use crate::events::{Call, Caller};
 use crate::shared::Shared;
 use crate::wire::{Incoming, Reply};

@@ -41,7 +41,7 @@ async fn run_node(host: &Host) -> Progress {
         }
         node.quorum.stop().await;
         let log_dir = node.log_dir.clone();
-        progress.ended = quorum::spawn_blocking(move || log_dir.close()).await.expect("no panic").is_ok();
+        progress.ended = tasks::spawn_blocking(move || log_dir.close()).await.expect("no panic").is_ok();
         if !progress.ended {
             return progress;
         }

@@ -11,7 +11,8 @@ use host::threads::{self, JoinHandle, Receiver};
 use host::{HashMap, Host};
 use net::Sockets;
 use protocol::Uuid;
-use quorum::{CommittedImage, Endpoint, Quorum, QuorumNetwork, QuorumSettings, watch};
+use quorum::{CommittedImage, Endpoint, Quorum, QuorumNetwork, QuorumSettings};
+use tasks::watch;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
 
@@ -75,7 +76,7 @@ impl Assembly<'_> {
         if joined.is_err() {
             // The program that wrote the metadata can then use the directories again.
             let directories = Arc::clone(&self.directories);
-            let _ = quorum::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
+            let _ = tasks::spawn_blocking(move || log_dirs::close(&directories, -1)).await;
         }
         let quorum = joined?;
         let (publish, published) = watch::channel(Arc::default());

@@ -26,8 +26,8 @@ use std::sync::Arc;
 
 use config::Listener;
 use host::threads::JoinHandle;
-use quorum::watch;
 use storage::{Cleaner, Log, LogDirOptions};
+use tasks::watch;
 use tokio::sync::Notify;
 use tokio::task::{JoinHandle as JoinTask, JoinSet};
 

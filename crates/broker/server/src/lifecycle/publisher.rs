@@ -17,9 +17,10 @@ use host::threads::{Mutex, Receiver, Sender};
 use host::{Clock, HashMap};
 use metadata::{ConfigResource, Delta, Index, LeaderRecovery, ResourceType, Topic};
 use protocol::Uuid;
-use quorum::{CommittedImage, MetadataListener, watch};
+use quorum::{CommittedImage, MetadataListener};
 use replica::Witnessed;
 use storage::{AppendError, Log, LogDir, StorageError, TopicIdPartition, TopicPartition};
+use tasks::watch;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::coordinators::groups::Groups;

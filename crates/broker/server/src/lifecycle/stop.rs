@@ -33,7 +33,7 @@ impl Server {
         broker.partitions.served.clear();
         let epoch = broker.node.epoch();
         let directories = Arc::clone(&broker.log_dirs.directories);
-        let closed = quorum::spawn_blocking(move || {
+        let closed = tasks::spawn_blocking(move || {
             let _ = publisher.join();
             cleaner.iter().for_each(|cleaner| cleaner.stop());
             log_dirs::close(&directories, epoch)
@@ -66,7 +66,7 @@ impl Server {
         self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
         self.broker.partitions.moves.stop();
         let movers = std::mem::take(&mut self.movers);
-        let _ = quorum::spawn_blocking(move || movers.into_iter().for_each(|mover| drop(mover.join()))).await;
+        let _ = tasks::spawn_blocking(move || movers.into_iter().for_each(|mover| drop(mover.join()))).await;
     }
 }
 

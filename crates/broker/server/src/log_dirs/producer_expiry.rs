@@ -28,7 +28,7 @@ async fn run(node: Weak<Node>, log_dirs: Weak<LogDirs>) {
         if let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade()) {
             let uptime_ms = node.host.clock.uptime_ms();
             let watched_ms = uptime_ms - *first_check_ms.get_or_insert(uptime_ms);
-            let _ = quorum::spawn_blocking(move || expire(&node, &log_dirs, uptime_ms, watched_ms)).await;
+            let _ = tasks::spawn_blocking(move || expire(&node, &log_dirs, uptime_ms, watched_ms)).await;
         }
     }
 }

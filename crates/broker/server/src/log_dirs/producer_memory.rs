@@ -126,7 +126,7 @@ pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
             && let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade())
         {
             // An append can hold the lock of a log, and a tokio worker must not wait for thousands of them.
-            let _ = quorum::spawn_blocking(move || log_dirs.producers.recount(&node, &log_dirs.directories)).await;
+            let _ = tasks::spawn_blocking(move || log_dirs.producers.recount(&node, &log_dirs.directories)).await;
         }
     });
 }

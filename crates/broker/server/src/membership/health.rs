@@ -93,7 +93,7 @@ impl Probe {
             let (directories, id) = (Arc::clone(directories), membership.incarnation.id);
             // Any result shows that the disk answers. The directory handles errors when it writes records.
             let write = move || directories.online().for_each(|opened| _ = opened.dir.store_incarnation(id));
-            self.running.spawn(async { _ = quorum::spawn_blocking(write).await });
+            self.running.spawn(async { _ = tasks::spawn_blocking(write).await });
             self.started_ms = now_ms;
         }
         now_ms - self.started_ms

@@ -34,7 +34,7 @@ use host::threads::Mutex;
 use metadata::Image;
 use protocol::Uuid;
 use protocol::messages::RegisterBrokerRecord;
-use quorum::watch;
+use tasks::watch;
 use tokio::sync::Notify;
 
 use crate::node::Node;

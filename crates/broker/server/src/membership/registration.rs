@@ -71,7 +71,7 @@ pub(crate) async fn prepare(
     }
     let (directories, committed) = (Arc::clone(directories), node.quorum.image());
     let prepare = move || stored_epoch::prepare_registration(&directories, incarnation, &committed.image);
-    quorum::spawn_blocking(prepare).await.unwrap_or(Ok(()))
+    tasks::spawn_blocking(prepare).await.unwrap_or(Ok(()))
 }
 
 /// Builds a controller's registration.

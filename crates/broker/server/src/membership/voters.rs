@@ -145,7 +145,7 @@ pub(crate) async fn store_high_watermark(node: Arc<Node>, dir: Arc<LogDir>) {
         if !node.quorum.is_only_voter() {
             let dir = Arc::clone(&dir);
             // An older offset is valid too, and the directory reports a failed disk itself.
-            let _ = quorum::spawn_blocking(move || dir.store_high_watermarks()).await;
+            let _ = tasks::spawn_blocking(move || dir.store_high_watermarks()).await;
         }
     }
 }

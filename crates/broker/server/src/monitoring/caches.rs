@@ -82,7 +82,7 @@ pub(crate) async fn view(broker: &Arc<Broker>) -> CacheView {
     // One scan at a time, because each one checks every segment file. The thread keeps the turn, because it continues if the client leaves.
     let turn = Arc::clone(&broker.monitoring.cache_scan).lock_owned().await;
     let (readers, shared) = (readers(broker).await, Arc::clone(broker));
-    let views = quorum::spawn_blocking(move || (partitions(&shared), turn).0).await;
+    let views = tasks::spawn_blocking(move || (partitions(&shared), turn).0).await;
     CacheView { window_seconds: WINDOW_SECONDS, partitions: views.unwrap_or_default(), readers }
 }
 

@@ -14,7 +14,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use net::{Charge, Frame, FrameReader, Need, ReadError, Stream, WaitRound};
-use quorum::watch;
+use tasks::watch;
 use thiserror::Error;
 use tokio::io::AsyncWrite;
 use tokio::time::{Instant, Sleep};

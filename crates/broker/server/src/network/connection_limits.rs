@@ -33,7 +33,7 @@ pub(crate) async fn follow(node: &Arc<Node>, bounds: Bounds) {
 /// Resolves the host names in the settings, which can take long.
 async fn resolved(config: &Arc<BrokerConfig>, listeners: &[(String, Listener)]) -> ConnectionLimits {
     let overrides = config.limits.connections_per_ip_overrides.clone();
-    let addresses = quorum::spawn_blocking(move || overrides.iter().flat_map(addresses_of).collect()).await;
+    let addresses = tasks::spawn_blocking(move || overrides.iter().flat_map(addresses_of).collect()).await;
     let sustained_max = sustained(host::raise_open_files(), MemoryShares::of(host::memory_bytes()));
     ConnectionLimits { sustained_max, ..of(config, listeners, addresses.unwrap_or_default()) }
 }

@@ -54,7 +54,7 @@ impl FileSlice {
     /// Reads the next bytes on a blocking thread. Returns them with the time that it took.
     pub(super) async fn read(self, len: usize) -> io::Result<(Vec<u8>, Duration)> {
         let (pages, positions, begun) = (self.pages.clone(), self.next..self.next + len as u64, Instant::now());
-        let read = quorum::spawn_blocking(move || pages.read(positions)).await.map_err(io::Error::other)?;
+        let read = tasks::spawn_blocking(move || pages.read(positions)).await.map_err(io::Error::other)?;
         let chunk = read.inspect_err(|error| {
             self.pages.doubt(self.positions.clone());
             self.observer.iter().for_each(|observer| observer.was_unreadable(error));
@@ -74,7 +74,7 @@ impl FileSlice {
         *self.check = if taken == chunk.len() { after_chunk } else { self.check_after(&chunk[..taken])? };
         let positions = self.next..self.next + taken as u64;
         if let Some(work) = self.pages.read_ahead(&positions, !waited.is_zero()) {
-            drop(quorum::spawn_blocking(work));
+            drop(tasks::spawn_blocking(work));
         }
         let disk_bytes = self.pages.consume(&positions);
         self.next = positions.end;

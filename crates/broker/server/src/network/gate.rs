@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::Stream;
-use quorum::watch;
+use tasks::watch;
 
 use super::connection_state::{ConnectionState, Eviction};
 use super::handshake::ListenerTls;

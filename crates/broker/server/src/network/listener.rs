@@ -9,7 +9,7 @@ use std::time::Duration;
 use host::HashMap;
 use host::threads::Mutex;
 use net::{Acceptor, Stream};
-use quorum::watch;
+use tasks::watch;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

@@ -44,7 +44,8 @@ use net::Sockets;
 use protocol::Listener;
 use protocol::messages::RegisterBrokerRecord;
 use protocol::messages::register_broker_record::BrokerEndpoint;
-use quorum::{Changed, CommittedImage, Quorum, QuorumError, watch};
+use quorum::{Changed, CommittedImage, Quorum, QuorumError};
+use tasks::watch;
 
 use broker_channel::BrokerChannel;
 pub use change_error::ChangeError;

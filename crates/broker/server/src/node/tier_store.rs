@@ -7,8 +7,9 @@ use bytes::Bytes;
 use futures::future::try_join;
 use protocol::Uuid;
 use protocol::messages::TierHeartbeat;
-use quorum::{CommittedImage, watch};
+use quorum::CommittedImage;
 use store::{Listed, Store, StoreError, Upload};
+use tasks::watch;
 use tier::owner::{heartbeat_key, identity_key, permits};
 
 use super::Node;

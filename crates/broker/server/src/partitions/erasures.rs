@@ -153,7 +153,7 @@ impl Eraser {
             return true;
         }
         let (directories, requests) = (Arc::clone(&self.directories), open.clone());
-        let outcomes = quorum::spawn_blocking(move || erase(&directories, &requests, hidden.as_deref()));
+        let outcomes = tasks::spawn_blocking(move || erase(&directories, &requests, hidden.as_deref()));
         self.outcomes.extend(outcomes.await.unwrap_or_default());
         open.iter().all(|request| self.is_removed(request.erasure_id))
     }

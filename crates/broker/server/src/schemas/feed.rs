@@ -105,7 +105,7 @@ async fn read_here(broker: &Broker, from: Bookmark, waits: bool) -> Result<Porti
             ReadRequest { offset, max_bytes: READ_BYTES, min_one_batch: true, up_to: ReadLimit::HighWatermark };
         let load =
             move || log.load(log.read(request).map_err(|error| error.code())?.data).map_err(|error| error.code());
-        batches = quorum::spawn_blocking(load).await.or(Err(ErrorCode::KafkaStorageError))??.unwrap_or_default();
+        batches = tasks::spawn_blocking(load).await.or(Err(ErrorCode::KafkaStorageError))??.unwrap_or_default();
     }
     // The next leader's truncation can overtake the read.
     partition.check_still_leads()?;

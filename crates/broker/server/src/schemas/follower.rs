@@ -7,8 +7,9 @@ use std::time::Duration;
 use config::TopicConfig;
 use protocol::ErrorCode;
 use protocol::records::{BatchError, Batches, records};
-use quorum::{CommittedImage, watch};
+use quorum::CommittedImage;
 use registry::{State, TOPIC};
+use tasks::watch;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 

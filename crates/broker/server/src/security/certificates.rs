@@ -123,7 +123,7 @@ async fn reload(node: &Arc<Node>, certificates: &Arc<Certificates>, stage: Stage
             endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default(), stage);
         }
     };
-    let _ = quorum::spawn_blocking(renew_all).await;
+    let _ = tasks::spawn_blocking(renew_all).await;
 }
 
 /// Checks the stores that `proposed` names, without using them.
@@ -143,7 +143,7 @@ pub(crate) async fn validate(
                 .map_err(|error| of_listener(endpoint.name, error).to_string().replace("\nhint:", ". Hint:"))
         })
     };
-    quorum::spawn_blocking(validate_all).await.map_err(|error| error.to_string())?
+    tasks::spawn_blocking(validate_all).await.map_err(|error| error.to_string())?
 }
 
 fn endpoints<'a>(node: &'a Node, certificates: &'a Certificates, config: &'a BrokerConfig) -> Vec<Endpoint<'a>> {

@@ -108,7 +108,7 @@ impl Node {
     pub async fn stop(self) {
         self.quorum.stop().await;
         let log_dir = self.log_dir;
-        quorum::spawn_blocking(move || log_dir.close()).await.expect("no panic").expect("a working disk");
+        tasks::spawn_blocking(move || log_dir.close()).await.expect("no panic").expect("a working disk");
     }
 
     pub async fn create_topic(&self, name: &str) -> Result<Changed<Uuid>, QuorumError> {

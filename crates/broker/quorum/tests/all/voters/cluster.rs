@@ -13,9 +13,10 @@ use net::{Link, SimulatedHost, SimulatedNetwork, SocketOptions, Sockets};
 use protocol::Uuid;
 use quorum::{
     Address, CommittedImage, Endpoint, Formatting, InitialVoter, MetadataListener, Quorum, QuorumError, QuorumNetwork,
-    QuorumSettings, VoterSet, format, load_directories, spawn_blocking,
+    QuorumSettings, VoterSet, format, load_directories,
 };
 use storage::{LogDir, LogDirOptions};
+use tasks::spawn_blocking;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 

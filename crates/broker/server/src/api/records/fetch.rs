@@ -19,9 +19,9 @@ use futures::future::OptionFuture;
 use protocol::messages::fetch_response::{AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ErrorCode, Records};
-use quorum::watch;
 use replica::{EpochEnd, FetchPosition, FollowerFetch};
 use storage::{Log, LogSlice, ReadLimit, ReadRequest, SliceData};
+use tasks::watch;
 use tokio::time::Instant;
 
 use self::delayed::DelayedFetch;
@@ -650,7 +650,7 @@ async fn read_anywhere(broker: &Arc<Broker>, targets: &Arc<Vec<Target>>, bounds:
     let shares = (0..targets.len()).step_by(share).map(|from| {
         let (broker, targets) = (Arc::clone(broker), Arc::clone(targets));
         let to = targets.len().min(from + share);
-        quorum::spawn_blocking(move || read_all(broker.reader(), &targets[from..to], bounds))
+        tasks::spawn_blocking(move || read_all(broker.reader(), &targets[from..to], bounds))
     });
     let mut all = Reading { partitions: Vec::with_capacity(targets.len()), bytes: 0 };
     for read in futures::future::join_all(shares).await {

@@ -63,7 +63,7 @@ impl Handle for ListOffsetsRequest {
                 let _permit = permit;
                 list(&shared, &self, version)
             };
-            let mut topics = match quorum::spawn_blocking(look_up).await {
+            let mut topics = match tasks::spawn_blocking(look_up).await {
                 Ok(lookups) => complete_all(&broker, lookups, version, deadline).await,
                 Err(_) => topics.iter().map(|topic| failed(topic, ErrorCode::UnknownServerError)).collect(),
             };

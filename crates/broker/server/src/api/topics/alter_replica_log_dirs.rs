@@ -25,7 +25,7 @@ impl Handle for AlterReplicaLogDirsRequest {
         call.exclusive(async move {
             let request = self.clone();
             // Creating the copy blocks on the disk.
-            let altered = quorum::spawn_blocking(move || {
+            let altered = tasks::spawn_blocking(move || {
                 alter(&request, &|path, topic, partition| begin(&broker, path, topic, partition))
             });
             altered.await.map_or_else(|_| refused(&self, ErrorCode::UnknownServerError), respond)

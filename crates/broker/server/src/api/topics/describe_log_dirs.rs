@@ -23,7 +23,7 @@ impl Handle for DescribeLogDirsRequest {
         let broker = Arc::clone(broker);
         call.exclusive(async move {
             // Reading the free space of a disk can block.
-            let described = quorum::spawn_blocking(move || describe(&broker, self.topics.as_deref()));
+            let described = tasks::spawn_blocking(move || describe(&broker, self.topics.as_deref()));
             match described.await {
                 Ok(results) => DescribeLogDirsResponse { results, ..Default::default() },
                 Err(_) => {

@@ -79,7 +79,7 @@ pub(crate) fn resolve(broker: Arc<Broker>, peer: Arc<Peer>, holder: Holder, grou
         let (worker, connection_id) = (Arc::clone(&broker), peer.connection_id);
         // The work fails only if the runtime stops.
         let work = async {
-            quorum::spawn_blocking(move || resolve_now(&worker, &peer, &holder, group_id, regex))
+            tasks::spawn_blocking(move || resolve_now(&worker, &peer, &holder, group_id, regex))
                 .await
                 .unwrap_or_default()
         };

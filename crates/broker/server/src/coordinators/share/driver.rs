@@ -203,7 +203,7 @@ impl Driver {
         let spec = OffsetSpec::Timestamp(self.broker.node.host.clock.now_ms().saturating_sub(age_ms).max(0));
         loop {
             let shared = Arc::clone(&partition);
-            let local = quorum::spawn_blocking(move || shared.offset_without_store(spec)).await;
+            let local = tasks::spawn_blocking(move || shared.offset_without_store(spec)).await;
             match self
                 .broker
                 .reader()

@@ -25,7 +25,7 @@ pub(super) async fn with_opened<T: Send + 'static>(
         return Ok(work());
     }
     let permit = broker.coordinators.deliveries.decompression_permits.clone().acquire_owned().await;
-    let done = quorum::spawn_blocking(move || (work(), permit).0).await;
+    let done = tasks::spawn_blocking(move || (work(), permit).0).await;
     done.map_err(|_| ErrorCode::UnknownServerError)
 }
 

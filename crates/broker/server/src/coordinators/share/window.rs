@@ -189,7 +189,7 @@ async fn locate(broker: &Broker, partition: &Arc<Partition>, request: ReadReques
     let (node, tier, partition) =
         (Arc::clone(&broker.node), Arc::clone(&broker.partitions.tier), Arc::clone(partition));
     let read = move || TierReader { node: &node, tier: &tier }.read(&partition, request);
-    quorum::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)?
+    tasks::spawn_blocking(read).await.map_err(|_| ErrorCode::UnknownServerError)?
 }
 
 async fn load(log: &Arc<Log>, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> {
@@ -199,7 +199,7 @@ async fn load(log: &Arc<Log>, data: SliceData) -> Result<Vec<Bytes>, ErrorCode> 
         SliceData::File { .. } => {
             let log = Arc::clone(log);
             let load = move || log.load(data).map(Vec::from_iter).map_err(|error| error.code());
-            quorum::spawn_blocking(load).await.map_err(|_| ErrorCode::UnknownServerError)?
+            tasks::spawn_blocking(load).await.map_err(|_| ErrorCode::UnknownServerError)?
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use quorum::spawn_blocking;
+use tasks::spawn_blocking;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 

@@ -116,7 +116,7 @@ impl Preparation<'_> {
     async fn copy_metadata(&self, network: QuorumNetwork, remaining: &[Uuid]) -> Result<(), StartError> {
         let (log_dir, _) = LogDir::open(self.host.clone(), &self.config.node.metadata_log_dir, self.log_dir_options())?;
         let observed = self.observe(Arc::clone(&log_dir), network, remaining).await;
-        quorum::spawn_blocking(move || log_dir.close()).await.map_err(|error| self.refusal(&error))??;
+        tasks::spawn_blocking(move || log_dir.close()).await.map_err(|error| self.refusal(&error))??;
         observed
     }
 

@@ -98,7 +98,7 @@ impl ChangeLog {
         let task = tokio::spawn(async move {
             if node_id == broker.node.id {
                 let log = Arc::clone(&log);
-                let _ = quorum::spawn_blocking(move || log.read_metadata(&broker.node.quorum)).await;
+                let _ = tasks::spawn_blocking(move || log.read_metadata(&broker.node.quorum)).await;
             } else {
                 log.ask(&broker, node_id).await;
             }

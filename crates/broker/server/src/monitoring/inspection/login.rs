@@ -229,7 +229,7 @@ impl Attempt {
         }
         let turn = checks.hashing.acquire().await;
         let failure_ends = Instant::now() + self.broker.security.logins.failure_delay.max(FAILURE_TIME_MIN);
-        let checked = quorum::spawn_blocking(move || self.check()).await.ok().flatten();
+        let checked = tasks::spawn_blocking(move || self.check()).await.ok().flatten();
         drop(turn);
         match &checked {
             Some(credential) => checks.remember(digest, credential),

@@ -57,7 +57,7 @@ pub(crate) async fn scrape(status: &Arc<BrokerStatus>, names: Names) -> Result<S
         let known = std::mem::take(&mut *next_records);
         let now_ms = status.now_ms();
         // Looking up the next records of slow groups can wait for the disk.
-        let gathered = quorum::spawn_blocking(move || {
+        let gathered = tasks::spawn_blocking(move || {
             let mut known = known;
             let families = of_serving(&serving, &groups, &ends, &mut known, now_ms);
             (families, known)

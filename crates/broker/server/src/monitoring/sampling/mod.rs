@@ -25,7 +25,7 @@ use authorizer::{Operation, ResourceType};
 use diagnostics::{Detail, Sample};
 use host::threads::Mutex;
 use protocol::ApiKey;
-use quorum::watch;
+use tasks::watch;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout, timeout_at};
 

@@ -24,7 +24,7 @@ async fn restore(node: &Node, replica: &LocalReplica) {
     let log = replica.log();
     let Some(snapshot) = find(node, replica, log.history_end()).await else { return };
     // After an error, the log still lacks its history.
-    let _ = quorum::spawn_blocking(move || log.store_history(snapshot)).await;
+    let _ = tasks::spawn_blocking(move || log.store_history(snapshot)).await;
 }
 
 /// Asks the replicas that have all committed records. Returns an empty snapshot if all have lost theirs, and `None` while one is silent.

@@ -275,7 +275,7 @@ async fn store_high_watermarks(node: &Node, replicas: &Replicas, directories: &D
         let dirs: Vec<_> = directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
         for dir in dirs {
             // An older checkpoint is valid too, and the directory reports a failed disk itself.
-            let _ = quorum::spawn_blocking(move || dir.store_high_watermarks()).await;
+            let _ = tasks::spawn_blocking(move || dir.store_high_watermarks()).await;
         }
     }
 }

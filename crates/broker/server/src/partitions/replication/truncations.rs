@@ -85,7 +85,7 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
         let without_snapshot = take_without_base_snapshot(&node, leader, &mut truncations).await;
         let is_saved =
             move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, has_warned);
-        let Ok((saved, unsaved)) = quorum::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
+        let Ok((saved, unsaved)) = tasks::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
         else {
             return;
         };
@@ -123,7 +123,7 @@ pub(super) async fn copy_base_snapshot(
     let (log, is_witness) = (replica.log(), node.is_witness());
     let store =
         move || if is_witness { log.store_history(snapshot) } else { log.prepare_full_truncation(offset, snapshot) };
-    let stored = quorum::spawn_blocking(store).await.unwrap_or(Err(StorageError::Closed));
+    let stored = tasks::spawn_blocking(store).await.unwrap_or(Err(StorageError::Closed));
     if let Some(error) = stored.as_ref().err().filter(|error| !matches!(error, StorageError::Closed)) {
         tracing::warn!(%error, "the follower stays out of sync until it can store the producers of the records that it skips");
     }
@@ -195,7 +195,7 @@ async fn attempt(
     truncations: Truncations,
     truncate: impl FnOnce(&Truncations) -> Result<(), AppendError> + Send + 'static,
 ) -> Result<(), AppendError> {
-    let done = quorum::spawn_blocking(move || truncate(&truncations).map(|()| truncations)).await;
+    let done = tasks::spawn_blocking(move || truncate(&truncations).map(|()| truncations)).await;
     for (replica, truncation) in done.map_err(|_| StorageError::Closed)?? {
         replica.truncated(truncation.leader_epoch);
     }

@@ -27,7 +27,7 @@ impl Witness {
 
     /// Finds out whether the disk has room for the records of a response.
     pub(super) async fn measure(&self, dir: Arc<LogDir>, bytes: usize) {
-        let Ok(Ok(room_bytes)) = quorum::spawn_blocking(move || dir.witness_room_bytes()).await else { return };
+        let Ok(Ok(room_bytes)) = tasks::spawn_blocking(move || dir.witness_room_bytes()).await else { return };
         let needed_bytes = self.refused_bytes.load(Ordering::Relaxed).max(bytes as u64);
         let is_full = room_bytes < needed_bytes;
         if self.refused_bytes.swap(if is_full { needed_bytes } else { 0 }, Ordering::Relaxed) == 0 && is_full {

@@ -131,7 +131,7 @@ pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Byte
         Some(range) => Ok(RepairResponse::DamagedBelow(range.start)),
         None => partition.log.read_for_repair(offset),
     };
-    match quorum::spawn_blocking(read).await {
+    match tasks::spawn_blocking(read).await {
         Ok(Ok(RepairResponse::Batches(batches))) => response(BATCHES, &batches),
         Ok(Ok(RepairResponse::LacksBelow(offset))) => response(LACKS, &offset.to_be_bytes()),
         Ok(Ok(RepairResponse::DamagedBelow(offset))) => response(DAMAGED, &offset.to_be_bytes()),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use diagnostics::{RepairState, offset_list};
-use quorum::spawn_blocking;
 use storage::{Applied, Repair};
+use tasks::spawn_blocking;
 use tokio::time::sleep;
 
 use super::peer_reads::{self, Wanted};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join3;
-use quorum::spawn_blocking;
 use storage::{Log, LogDir, Scan};
+use tasks::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{POLL, Scrubber, id_of};

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use host::threads::Mutex;
 use protocol::Message;
 use protocol::messages::{TierAbort, TierChunk, TierEpoch, TierIndex, TierManifest, TierObject};
-use quorum::watch;
+use tasks::watch;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
 
@@ -96,7 +96,7 @@ impl ChunkSource {
             Ok(()) => Ok(Arc::new(Chunk { batches, ..self.chunk })),
             Err(error) => Err(TierError::Damaged { key: self.log_key, error }),
         };
-        quorum::spawn_blocking(verify).await.map_err(|_| TierError::Stopping)?
+        tasks::spawn_blocking(verify).await.map_err(|_| TierError::Stopping)?
     }
 }
 

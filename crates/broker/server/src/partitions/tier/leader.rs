@@ -219,7 +219,7 @@ impl Leader {
 pub(super) async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, ExportError> + Send + 'static,
 ) -> Result<T, TierError> {
-    Ok(quorum::spawn_blocking(work).await.unwrap_or(Err(ExportError::Changed))?)
+    Ok(tasks::spawn_blocking(work).await.unwrap_or(Err(ExportError::Changed))?)
 }
 
 impl From<ExportError> for TierError {

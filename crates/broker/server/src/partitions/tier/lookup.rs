@@ -152,7 +152,7 @@ impl TierReader<'_> {
         let chunk = self.tier.downloads.chunk(self.node, source).await?;
         let permit = Arc::clone(&self.tier.decompressions.0).acquire_owned().await;
         self.tier.downloads.note_finished(self.node, &chunk);
-        let searched = quorum::spawn_blocking(move || {
+        let searched = tasks::spawn_blocking(move || {
             let _permit = permit;
             search_batches(&log, &chunk, search).map_err(|error| TierError::Damaged { key, error })
         });

@@ -17,8 +17,8 @@ use host::threads::Mutex;
 use protocol::ErrorCode;
 use protocol::messages::{TierAbort, TierPointer};
 use protocol::records::Batches;
-use quorum::watch;
 use storage::{AbortedTransaction, Log, LogSlice, ReadLimit, ReadRequest, SliceData};
+use tasks::watch;
 use tokio::time::sleep;
 
 use super::downloads::{Chunk, ChunkSource};

@@ -28,7 +28,7 @@ impl Location {
         match self {
             Location::File(path) => {
                 let path = path.clone();
-                quorum::spawn_blocking(move || read_file(&path)).await.map_err(|error| error.to_string())?
+                tasks::spawn_blocking(move || read_file(&path)).await.map_err(|error| error.to_string())?
             }
             Location::Http(endpoint) => parse(&endpoint.get().await.and_then(Response::success).map_err(explain)?),
         }

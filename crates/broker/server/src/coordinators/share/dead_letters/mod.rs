@@ -175,7 +175,7 @@ impl Writer<'_> {
             let (broker, source) = (Arc::clone(self.broker), self.source()?);
             let copy = move || (logs::copy_records(broker.reader(), &source, &mut batch), batch);
             let missing;
-            (missing, batch) = quorum::spawn_blocking(copy).await.map_err(|_| WriteError::SourceLost)?;
+            (missing, batch) = tasks::spawn_blocking(copy).await.map_err(|_| WriteError::SourceLost)?;
             match self.broker.reader().follow_up(&self.source()?, missing) {
                 Some(loading) => loading.changed().await,
                 None => return Ok(batch.finish()),
