@@ -227,7 +227,7 @@ impl Node {
     fn observe(&mut self, document: &Document, index: usize, depth: usize, walk: &mut Walk) -> usize {
         let values = Values::of(document, index, depth);
         if self.values.join(values) != self.values {
-            // Earlier versions had a lower limit for the depth. The mixed columns of their tables must not change.
+            // The profile lacks the members of the opaque values, so their column must stay mixed.
             if self.values.has(OPAQUE) && values.has(ARRAY | OBJECT) {
                 return 0;
             }
@@ -457,7 +457,7 @@ pub struct Profile {
     #[serde(default)]
     pub stores_after: bool,
     /// The schemas of the values.
-    #[serde(default = "Writers::unknown")]
+    #[serde(default)]
     pub writers: Writers,
 }
 
@@ -519,16 +519,6 @@ impl Profile {
     /// Returns the top-level names, in the order of their first appearance.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.fields.list.iter().map(|(name, _)| name.as_str())
-    }
-
-    /// Returns how many fields have each name, at any depth.
-    pub(crate) fn name_counts(&self) -> HashMap<String, usize> {
-        let (mut counts, mut open) = (HashMap::new(), Vec::from_iter(&self.fields.list));
-        while let Some((name, node)) = open.pop() {
-            *counts.entry(name.clone()).or_default() += 1;
-            open.extend(std::iter::successors(Some(node), |it| it.inner.as_deref()).flat_map(|it| &it.members.list));
-        }
-        counts
     }
 
     /// Removes all that may come from the schemas in [`Writers::foreign_ids`].

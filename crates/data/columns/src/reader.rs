@@ -90,20 +90,13 @@ impl Shape {
         if is_new {
             changed(SCHEMA_ID, Change::Grown);
         }
-        if !profile.has_fields() {
-            profile.writers.unfilled = None;
-        }
         let (mut example, mut after) = (Payload::default(), Vec::new());
         // Without an example, the values still add their columns.
         if (is_new || outline.is_none() || profile.writers.is_full())
             && let Ok(example) = example.row(|out| schema.example(bytes, out))
             && let Some(example) = fields_of(example, profile, &mut after)
         {
-            let before = profile.name_counts();
             profile.observe_example(&example, changed);
-            let added = profile.name_counts().into_iter().filter(|(name, count)| before.get(name) < Some(count));
-            let added = added.map(|(name, _)| name).collect();
-            outline.iter().for_each(|outline| profile.writers.note_unfilled(outline, &added));
         }
         let is_foreign = outline.as_ref().is_some_and(|outline| outline.owner != Owner::Topic);
         Ok(Shape { label: outline.map(|outline| Arc::new(outline.label)), is_foreign })

@@ -32,18 +32,11 @@ pub struct Writers {
     pub(crate) is_database: bool,
     /// The top-level fields that may show a part of a schema outside the topic's subject.
     pub(crate) foreign_fields: BTreeSet<String>,
-    /// If a table has rows from before the column `_schema_id`: the newer fields that these rows may wrongly lack.
-    pub unfilled: Option<BTreeSet<String>>,
     #[serde(skip)]
     resolution: OnceLock<Arc<Resolution>>,
 }
 
 impl Writers {
-    /// For a profile that an earlier version has stored.
-    pub(crate) fn unknown() -> Writers {
-        Writers { unfilled: Some(BTreeSet::new()), ..Writers::default() }
-    }
-
     /// Whether no value has had a schema.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
@@ -113,18 +106,6 @@ impl Writers {
         Some(stored)
     }
 
-    /// Notes the new fields for which a consumer may find a value in the rows without a schema id.
-    pub(crate) fn note_unfilled(&mut self, outline: &Outline, new_names: &BTreeSet<String>) {
-        let Some(unfilled) = &mut self.unfilled else { return };
-        for member in outline.records.iter().flat_map(|record| &record.members) {
-            let has_default = member.default.as_ref().is_some_and(|default| !default.is_null());
-            let may_be_renamed = member.identities.iter().any(|identity| *identity != member.name);
-            if (has_default || may_be_renamed) && new_names.contains(&member.name) {
-                unfilled.insert(member.name.clone());
-            }
-        }
-    }
-
     /// Returns a sentence for each reason why rows can differ from what a consumer reads.
     pub fn warnings(&self) -> Vec<String> {
         let foreign = self.by_id.iter().filter(|(_, writer)| writer.owner == Owner::OtherTopics).map(|(id, _)| {
@@ -133,14 +114,7 @@ impl Writers {
                  In that case, set --schema-registry"
             )
         });
-        let unfilled = self.unfilled.iter().flatten().map(|name| {
-            format!(
-                "the rows without `_schema_id` are null in `{}`, even if it has a default or had another name. \
-                 Use `coalesce` for these rows",
-                name.escape_debug()
-            )
-        });
-        self.resolution().warnings.iter().cloned().chain(unfilled).chain(foreign).take(WARNINGS_MAX).collect()
+        self.resolution().warnings.iter().cloned().chain(foreign).take(WARNINGS_MAX).collect()
     }
 }
 

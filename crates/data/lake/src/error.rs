@@ -76,6 +76,12 @@ pub enum LakeError {
     )]
     Unreadable(String),
     #[error(
+        "an unreleased build of Yeoul created the table, and this version cannot write it. Nothing was changed. \
+         Set another --location to keep it. Or run `yeoul lake drop --topic {0} --execute` \
+         to fill the table again, which loses the rows that the topic lacks"
+    )]
+    Unreleased(String),
+    #[error(
         "the table was written at `{0}`, and Iceberg stores absolute paths. Move it back, or delete it to fill it again, \
          which loses the rows that the topic lacks"
     )]

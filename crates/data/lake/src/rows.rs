@@ -14,7 +14,6 @@ mod shredder;
 #[cfg(test)]
 mod tests;
 pub mod toast;
-pub mod upgrade;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

@@ -365,12 +365,7 @@ impl Worker {
     /// Takes over the tables and fills them until the worker stops.
     async fn write(&mut self) -> Result<()> {
         check_mounted(&mut self.registrar.cluster, &self.shared.store, &self.topic.name).await?;
-        let mut tables = Tables::open(self.shared.clone(), &self.topic).await?;
-        let settings = self.control.borrow().settings.clone();
-        let must_stop = || matches!(*self.control.borrow(), Control { is_stopping: true, is_retired: false, .. });
-        if !tables.upgrade(&settings, must_stop).await? {
-            return Ok(());
-        }
+        let tables = Tables::open(self.shared.clone(), &self.topic).await?;
         info!("writing {}", Kind::Records.location(&self.shared.store, &self.topic.name));
         let mut cursor = Cursor::new(tables.progress(), self.topic.id.to_string(), 0);
         cursor.fingerprints = tables.fingerprints();

@@ -100,8 +100,6 @@ impl Rows {
             table.and_then(LakeTable::profile).filter(|it| it.has_fields() && !it.stores_after).unwrap_or(empty);
         let declarations = Declaration::parse_list(declared).unwrap_or_default();
         profile.admit(&declarations);
-        // Unlike the oldest rows of the table, each record shows its schema.
-        profile.writers.unfilled = None;
         let mode = settings.get(YEOUL_TABLE_MODE.name).map(|it| it.trim()).or_else(|| table?.property(property::MODE));
         Rows { profile, declarations, is_upsert: mode == Some("upsert"), ..Rows::default() }
     }

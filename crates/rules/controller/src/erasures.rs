@@ -151,10 +151,8 @@ fn acceptance(context: &Context<'_>, request: &EraseRecordsRequest) -> EraseReco
 
 /// Returns each location of a topic's table, with the principal that has registered it.
 fn registrations(image: &Image, topic: &str) -> Vec<(String, String)> {
-    // Earlier builds stored `true`.
-    let principal = |value: &str| if value == "true" { "an unknown user".to_owned() } else { value.to_owned() };
     let table = ConfigResource::table(topic);
-    image.configs.of(&table).map(|(location, value)| (location.to_owned(), principal(value))).collect()
+    image.configs.of(&table).map(|(location, value)| (location.to_owned(), value.to_owned())).collect()
 }
 
 fn locations(image: &Image, topic: &str) -> Vec<String> {

@@ -115,6 +115,14 @@ pub enum StorageError {
         /// The newest format version that this program reads.
         version_max: u8,
     },
+    /// A build from before the first release wrote the journal of this log directory. Nothing was changed.
+    #[error(
+        "{}: an unreleased build of Yeoul wrote the journal, and this version cannot read it. Nothing was changed. \
+         Start the build that used this directory last, and stop it cleanly. Then start this version again. \
+         Do not delete the journal, because it can have the only copy of the newest records",
+        .0.display()
+    )]
+    UnreleasedJournal(PathBuf),
     /// The disk failed. The log directory stays offline until the broker restarts.
     #[error("the log directory {} is offline: {reason}", dir.display())]
     Offline {

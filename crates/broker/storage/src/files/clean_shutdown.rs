@@ -15,7 +15,7 @@ pub(crate) fn encode(broker_epoch: i64) -> String {
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}")
 }
 
-/// Decodes the broker epoch. Files of older versions contain none.
+/// Decodes the broker epoch. Files of older Kafka releases contain none.
 pub(crate) fn decode(text: &str) -> Option<i64> {
     let value: Value = serde_json::from_str(text).ok()?;
     value.get("brokerEpoch")?.as_i64()

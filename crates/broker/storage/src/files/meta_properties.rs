@@ -20,7 +20,7 @@ pub struct MetaProperties {
     pub cluster_id: String,
     /// Node id.
     pub node_id: i32,
-    /// Directory id (KIP-858). Missing in directories of older versions.
+    /// Directory id (KIP-858). Missing in directories of older Kafka releases.
     pub directory_id: Option<Uuid>,
     /// Whether the file has version 0, which only a broker with ZooKeeper creates. [`store`] always writes version 1.
     pub is_from_zookeeper: bool,

@@ -5,11 +5,6 @@
 //! (u64), position of the first live frame (u64), its sequence number (u64), number of its first entry (u64), session (u64), CRC-32C of all
 //! these fields (u32).
 //!
-//! | format version | difference from the previous one |
-//! |---|---|
-//! | 1 | A new journal has only one superblock |
-//! | 2 | A new journal has two superblocks. There can be entries of kind 6 |
-//!
 //! Increase the version when an older program would misread the journal. Keep the positions of the magic, the version and the checksum, so
 //! that older programs still recognize the version. Both superblocks have the version before the first entry is written, so one damaged
 //! superblock cannot hide it.
@@ -28,8 +23,10 @@ pub(super) const RING_START: u64 = 2 * BLOCK_BYTES as u64;
 /// The ring grows by at most this many bytes at a time.
 pub(crate) const GROWTH_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// The format version that this program writes. It also reads all earlier versions.
+/// The format version that this program writes.
 pub(crate) const FORMAT_VERSION: u8 = 2;
+/// Only builds from before the first release wrote this format version.
+pub(super) const UNRELEASED_VERSION: u8 = 1;
 
 const MAGIC: [u8; 7] = *b"YEOULJS";
 const CRC_AT: usize = 56;
@@ -137,7 +134,7 @@ impl Superblocks {
         });
         let intact = || found.iter().flatten();
         let newest = intact().map(|(_, superblock)| *superblock).max_by_key(|superblock| superblock.number);
-        // Formatting wrote only one superblock in version 1.
+        // A torn write can leave a new journal with only one superblock.
         let is_first = || newest.is_some_and(|newest| newest.number == 1);
         let is_blank = || blocks.as_slice()[..BLOCK_BYTES.min(read)].iter().all(|byte| *byte == 0);
         let is_whole = intact().count() == 2 || (is_first() && is_blank());

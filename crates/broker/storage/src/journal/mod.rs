@@ -202,6 +202,7 @@ impl FoundJournal {
         };
         read().map_err(|error| match error {
             Unreadable::Io(source) => StorageError::io(&dir.join(JOURNAL_DIR), source),
+            Unreadable::Unreleased => StorageError::UnreleasedJournal(dir.to_owned()),
             Unreadable::Newer(version) => {
                 StorageError::NewerJournal { dir: dir.to_owned(), version, version_max: file::FORMAT_VERSION }
             }
@@ -212,8 +213,7 @@ impl FoundJournal {
     pub(crate) fn open(self, disk: &dyn Disk, dir: &Path) -> Result<JournalParts, StorageError> {
         let FoundJournal { recovered, superblock, path: found } = self;
         let path = dir.join(JOURNAL_DIR);
-        let opened =
-            folder::move_into_folder(disk, dir, &found).and_then(|path| disk.open(&path, OpenMode::DirectSync));
+        let opened = disk.open(&found, OpenMode::DirectSync);
         // A kill can have interrupted the start that created the file, before it flushed the name.
         let opened = opened.and_then(|file| disk.sync_dir(&path).map(|()| file));
         let file = opened.map_err(|source| StorageError::io(&path, source))?;

@@ -11,7 +11,7 @@ use host::{BLOCK_BYTES, Disk, OpenMode};
 
 use super::blocks::Blocks;
 use super::entry::{self, DamagedEntry, ReadEntry};
-use super::file::{FORMAT_VERSION, RING_START, Superblock, Superblocks};
+use super::file::{FORMAT_VERSION, RING_START, Superblock, Superblocks, UNRELEASED_VERSION};
 use super::frame::{self, FRAME_BYTES_MAX, FrameHeader, HEADER_BYTES};
 use super::lost_superblock;
 use super::ring::FrameMark;
@@ -54,6 +54,8 @@ pub(super) enum Unreadable {
     Io(io::Error),
     /// It has this format version, which only newer programs can read.
     Newer(u8),
+    /// A build from before the first release wrote it.
+    Unreleased,
 }
 
 impl From<io::Error> for Unreadable {
@@ -70,6 +72,9 @@ pub(super) fn recover(disk: &dyn Disk, path: &Path) -> Result<Option<(Superblock
     let end = file.len()? / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
     let mut blocks = Blocks::new(&*file, end);
     let Superblocks { newest, is_doubtful, version, .. } = Superblocks::load(&*file)?;
+    if version == UNRELEASED_VERSION {
+        return Err(Unreadable::Unreleased);
+    }
     if version > FORMAT_VERSION {
         return Err(Unreadable::Newer(version));
     }

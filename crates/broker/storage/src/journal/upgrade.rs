@@ -1,4 +1,4 @@
-//! Upgrades a journal that an earlier version of Yeoul wrote.
+//! Renews the superblocks, so that both are intact and have the current format version.
 
 use super::Journal;
 use super::file::{Superblock, Superblocks};

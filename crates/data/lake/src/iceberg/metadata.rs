@@ -113,7 +113,7 @@ pub struct Summary {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Progress {
-    /// Versions without profiles require the old key, so they refuse the table instead of adding values that the profile lacks.
+    /// With the alias, the lake can tell the table of an unreleased build from a damaged one.
     #[serde(rename = "topic-uuid", alias = "topic-id")]
     pub topic_id: String,
     pub partitions: BTreeMap<i32, Position>,

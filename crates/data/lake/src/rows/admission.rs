@@ -31,9 +31,7 @@ impl Admission {
                 self.observe(columns, &rest).map_err(|_| malformed())?;
             }
         }
-        if let Some(in_rest) = &mut columns.in_rest {
-            in_rest.extend(columns.profile.names().skip(self.known.len()).map(str::to_owned));
-        }
+        columns.in_rest.extend(columns.profile.names().skip(self.known.len()).map(str::to_owned));
         Ok(())
     }
 

@@ -21,7 +21,7 @@ use crate::settings::{Format, Settings};
 /// The property with [`Columns`] as JSON.
 pub const STATE: &str = "yeoul.column-state";
 
-/// Earlier versions cannot parse a state with this prefix, so they refuse an upsert table instead of reviving its deleted rows.
+/// Precedes the JSON in the state of an upsert table.
 const UPSERT_PREFIX: &str = "upsert ";
 
 const NEW_DECLARATIONS: &str = "a change of yeoul.table.columns";
@@ -69,8 +69,8 @@ pub struct Columns {
     pub current: Vec<Stored>,
     /// The predecessors of the hidden columns. A file has at most one predecessor of each.
     pub retired: Vec<Stored>,
-    /// The profile's fields without a column that have values in `_rest`. `None` if any field can have such values.
-    pub in_rest: Option<BTreeSet<String>>,
+    /// The profile's fields without a column that have values in `_rest`.
+    pub in_rest: BTreeSet<String>,
     /// Ids are never used again, because files can still have the column.
     pub last_id: i32,
     pub has_rows: bool,
@@ -78,8 +78,6 @@ pub struct Columns {
     pub is_upsert: bool,
     /// Whether the rows have the format `raw`. `None` before the first conversion.
     pub is_raw: Option<bool>,
-    /// Whether the table is older than profiles, and its profile is not built yet.
-    pub needs_scan: bool,
     /// The fields whose stored values a new schema changes. The next [`Columns::evolve`] replaces their columns.
     #[serde(skip)]
     pub outdated: BTreeSet<String>,
@@ -108,7 +106,7 @@ impl Columns {
         });
         let widening = self.hidden().map(|stored| {
             let lacks = stored.lacked_by();
-            let left = files.iter().filter(|file| self.needs_scan || lacks(file)).count();
+            let left = files.iter().filter(|file| lacks(file)).count();
             (stored.column.name.clone(), json!({"cause": stored.cause, "files-left": left}))
         });
         let raw_rows: i64 =
@@ -218,14 +216,14 @@ impl Columns {
             self.current.push(stored);
         }
         layout.warnings().for_each(|warning| self.warn_once(warning));
-        self.in_rest = Some(layout.untyped);
+        self.in_rest = layout.untyped;
     }
 
     fn successor(&mut self, mut old: Option<Stored>, column: Column, cause: &str) -> Stored {
         let is_outdated = self.outdated.remove(&column.field);
         let kept = old.take_if(|old| !is_outdated && old.column.kind.grows_to(&column.kind));
         let field = self.number_field(&column, kept.as_ref().map(|kept| (&kept.column, &kept.field)));
-        let has_values = old.is_some() || self.in_rest.as_ref().is_none_or(|fields| fields.contains(&column.field));
+        let has_values = old.is_some() || self.in_rest.contains(&column.field);
         let (misfits, cause) = match kept {
             Some(kept) => (kept.misfits, kept.cause),
             None if self.has_rows && (has_values || is_outdated) => {
@@ -278,7 +276,7 @@ impl Columns {
     /// Shows the hidden columns that all files have, and returns their names.
     pub fn publish(&mut self, files: &[&DataFile]) -> Vec<String> {
         let mut published = Vec::new();
-        for stored in self.current.iter_mut().filter(|stored| stored.cause.is_some() && !self.needs_scan) {
+        for stored in self.current.iter_mut().filter(|stored| stored.cause.is_some()) {
             if !files.iter().copied().any(stored.lacked_by()) {
                 stored.set_cause(None);
                 published.push(stored.column.name.clone());

@@ -24,7 +24,7 @@ impl Files {
             settings: Settings::default(),
             files: vec![],
             errors: vec![],
-            columns: Columns { last_id: id::RESERVED_MAX, in_rest: Some([].into()), ..Columns::default() },
+            columns: Columns { last_id: id::RESERVED_MAX, ..Columns::default() },
         };
         settings.iter().for_each(|(key, value)| table.settings.set(key, value).unwrap());
         table

@@ -8,7 +8,7 @@ mod upserting;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use columns::property::{CLUSTER_ID, ERROR_ROWS};
+use columns::property::{CLUSTER_ID, ERROR_ROWS, PROFILE};
 use tracing::{info, warn};
 
 use super::Shared;
@@ -21,7 +21,7 @@ use crate::reader::{Fingerprints, Topic};
 use crate::rows::admission::Admission;
 use crate::rows::evolution::{Columns, STATE};
 use crate::rows::file::FileWriter;
-use crate::rows::{self, Row, upgrade};
+use crate::rows::{self, Row};
 use crate::settings::{Format, Settings};
 use crate::store::Store;
 use crate::table::marks::{self, Marks};
@@ -79,7 +79,7 @@ impl Maintained {
             true => {
                 Columns::load(&metadata.properties).ok_or_else(|| LakeError::Unreadable(writer.version().path()))?
             }
-            false => upgrade::adopt(metadata, kind == Kind::Records && writer.table.files().next().is_some()),
+            false => Columns { last_id: metadata.last_column_id, ..Columns::default() },
         };
         Ok(Maintained {
             marks: marks::load(metadata),
@@ -206,6 +206,20 @@ pub fn check_cluster(metadata: &Metadata, cluster_id: &str) -> Result<()> {
     }
 }
 
+/// Refuses the tables of unreleased builds. Their profile does not cover all rows, so a new column could lack values.
+fn check_profile(metadata: &Metadata, topic: &str) -> Result<()> {
+    let parsed = |key: &str| serde_json::from_str::<serde_json::Value>(metadata.properties.get(key)?).ok();
+    let has_files = metadata.snapshot().is_some_and(|snapshot| snapshot.summary.total_data_files > 0);
+    let is_missing = has_files && !metadata.properties.contains_key(STATE);
+    let is_unfinished = parsed(STATE).is_some_and(|state| state["needs_scan"] == true);
+    let lacks_schemas =
+        parsed(PROFILE).is_some_and(|it| it["writers"].is_null() || it["writers"]["unfilled"].is_array());
+    if is_missing || is_unfinished || lacks_schemas {
+        return Err(LakeError::Unreleased(topic.to_owned()));
+    }
+    Ok(())
+}
+
 /// Returns `None` for a damaged file, which must not stop the table.
 async fn read_for_scan(store: &Store, file: &DataFile) -> Result<Option<Bytes>> {
     match read_data_file(store, &file.path).await {
@@ -238,6 +252,7 @@ impl Tables {
         // The first check leaves the other cluster's writer undisturbed. The second check sees a commit in between.
         if let Some(stored) = newest_version(store, &Kind::Records.location(store, topic)).await? {
             check_cluster(&stored.metadata, &source.cluster_id)?;
+            check_profile(&stored.metadata, topic)?;
         }
         let mut records = Maintained::open(store, Kind::Records, topic).await?;
         check_cluster(&records.writer.table.metadata, &source.cluster_id)?;
@@ -247,28 +262,6 @@ impl Tables {
             false => Some(Maintained::open(store, Kind::Errors, topic).await?),
         };
         Ok(Tables { shared, topic: topic.to_owned(), records, errors, has_erased: false })
-    }
-
-    /// Builds the profile of a table that has none. After a crash or a stop, the scan starts again. Returns false if it has stopped.
-    pub async fn upgrade(&mut self, settings: &Settings, must_stop: impl Fn() -> bool) -> Result<bool> {
-        let records = &mut self.records;
-        if !records.columns.needs_scan {
-            return Ok(true);
-        }
-        records.commit_columns(now_ms()).await?;
-        warn!("an earlier version wrote this table. It gets new rows after the lake has read all its files once");
-        records.columns.admit(&settings.declarations);
-        for file in records.writer.table.files() {
-            let _permit = self.shared.large_merges.acquire().await;
-            if must_stop() {
-                return Ok(false);
-            }
-            if let Some(content) = read_for_scan(&self.shared.store, file).await? {
-                upgrade::scan(&mut records.columns, content)?;
-            }
-        }
-        upgrade::finish(&mut records.columns, &settings.declarations);
-        records.commit_columns(now_ms()).await.map(|()| true)
     }
 
     /// Completes the profile if new declarations can name a field that it has omitted.

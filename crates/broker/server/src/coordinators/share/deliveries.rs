@@ -202,7 +202,7 @@ fn id_of(partition: &Partition) -> TopicPartition {
     (partition.topic_id, partition.log.id().partition)
 }
 
-/// The controller has checked the text, but older versions accepted durations that overflow.
+/// The controller has checked the text. A duration that overflows counts as the longest one.
 fn parse_offset_reset(text: &str) -> OffsetReset {
     match text.strip_prefix("by_duration:") {
         Some(duration) => OffsetReset::ByDuration(config::iso_duration_ms(duration).unwrap_or(i64::MAX)),

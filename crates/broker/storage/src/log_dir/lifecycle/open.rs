@@ -69,7 +69,8 @@ impl LogDir {
     /// batches above the recovery points and replays the journal.
     ///
     /// # Errors
-    /// - `Locked` or `NewerJournal`: another process uses the directory, or a newer version has left its journal. No log is changed.
+    /// - `Locked`: another process uses the directory. No log is changed.
+    /// - `NewerJournal` or `UnreleasedJournal`: another version has left its journal. No log is changed.
     /// - `LostRecords`: more acknowledged records are missing than [`LogDirOptions::accepted_lost_records`] allows.
     /// - `Io` if a partition directory is a symbolic link. No log is changed.
     /// - A disk error. The next call repeats the recovery. Damaged files of a single log are no error, unless the journal has changes for

@@ -1,4 +1,4 @@
-//! Journals of earlier and later format versions.
+//! Journals of unreleased builds and of later format versions, and the repair of a superblock.
 
 use std::path::{Path, PathBuf};
 
@@ -89,33 +89,56 @@ fn read(disk: &SimDisk) -> Vec<Vec<u8>> {
 }
 
 #[sim::test]
-fn an_older_journal_is_upgraded_before_the_first_new_entry_at_any_power_failure() {
+fn a_lost_superblock_is_renewed_before_the_first_new_entry_at_any_power_failure() {
     let expected = [1, 2].map(|number| content(&batch(number, 1, 100)).to_vec());
-    // A new journal of version 1 has only one superblock.
-    for superblocks in [1, 2] {
-        for changes in 0.. {
-            let mut done = false;
-            for seed in 0..4 {
-                let disk = killed();
-                set_version(&disk, 1);
-                if superblocks == 1 {
-                    write(&disk, &[0; FIELDS_BYTES + 4], 0);
-                }
-                let old_frames = frames(&disk);
-                disk.cut_power_after(changes, seed as usize * 20);
-                done = append(&disk, 2).is_ok();
-                disk.lose_power(&SeededRandom::new(seed));
-                let (versions, context) = (versions(&disk), format!("{superblocks}, {changes} changes, seed {seed}"));
-                assert!(!versions.is_empty(), "{context}: a superblock is intact");
-                assert!(frames(&disk) == old_frames || versions == [2, 2], "{context}: {versions:?}");
-                let found = read(&disk);
-                assert!(found == expected || (found == expected[..1] && !done), "{context}: {} batches", found.len());
-            }
-            if done {
-                break;
-            }
+    for changes in 0.. {
+        let mut done = false;
+        for seed in 0..4 {
+            let disk = killed();
+            write(&disk, &[0; FIELDS_BYTES + 4], 0);
+            let old_frames = frames(&disk);
+            disk.cut_power_after(changes, seed as usize * 20);
+            done = append(&disk, 2).is_ok();
+            disk.lose_power(&SeededRandom::new(seed));
+            let (versions, context) = (versions(&disk), format!("{changes} changes, seed {seed}"));
+            assert!(!versions.is_empty(), "{context}: a superblock is intact");
+            assert!(frames(&disk) == old_frames || versions == [2, 2], "{context}: {versions:?}");
+            let found = read(&disk);
+            assert!(found == expected || (found == expected[..1] && !done), "{context}: {} batches", found.len());
+        }
+        if done {
+            break;
         }
     }
+}
+
+#[track_caller]
+fn assert_refused_as_unreleased(disk: &SimDisk) {
+    let changes = disk.changes();
+    let message = open(disk, 2).expect_err("the journal is unreadable").to_string();
+    assert!(message.starts_with("/data: an unreleased build of Yeoul wrote the journal"), "{message}");
+    assert!(message.contains("Start the build that used this directory last, and stop it cleanly"), "{message}");
+    assert_eq!(disk.changes(), changes + 1, "only the lock file is opened");
+}
+
+#[sim::test]
+fn a_journal_of_version_1_is_refused_and_not_changed() {
+    let disk = killed();
+    set_version(&disk, 1);
+    assert_refused_as_unreleased(&disk);
+}
+
+#[sim::test]
+fn a_journal_outside_its_folder_is_refused_and_not_changed() {
+    let disk = killed();
+    let usual = Path::new(DIR).join("yeoul.journal");
+    let unfinished = Path::new(DIR).join("yeoul.journal.new");
+    disk.rename(&usual, &unfinished).unwrap();
+    assert_refused_as_unreleased(&disk);
+
+    disk.rename(&unfinished.join("ring"), &usual).unwrap();
+    disk.remove_dir_all(&unfinished).unwrap();
+    assert_refused_as_unreleased(&disk);
 }
 
 #[sim::test]

@@ -320,26 +320,6 @@ fn apache_kafka_cannot_open_the_metadata_log_until_the_journal_is_removed() {
 }
 
 #[sim::test]
-fn the_plain_journal_file_of_an_earlier_version_is_recovered() {
-    let disk = SimDisk::new();
-    let (dir, _) = open(&disk, 1).unwrap();
-    let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
-    let appended = log.append(batch(1, 3, 100), info()).unwrap();
-    appended.pending.wait().unwrap();
-    disk.kill();
-    drop((dir, log));
-    let (folder, plain) = (Path::new(DIR).join("yeoul.journal"), Path::new(DIR).join("plain"));
-    disk.rename(&folder.join("ring"), &plain).unwrap();
-    disk.remove_dir_all(&folder).unwrap();
-    disk.rename(&plain, &folder).unwrap();
-    let (dir, report) = open(&disk, 2).unwrap();
-    assert_eq!(report.replayed_batches, 1, "{report:?}");
-    assert!(disk.exists(&folder.join("ring")));
-    dir.close().unwrap();
-    assert!(!disk.exists(&folder));
-}
-
-#[sim::test]
 fn the_ring_is_reused_and_does_not_exceed_its_limit() {
     let disk = SimDisk::new();
     let (dir, _) = open(&disk, 1).unwrap();

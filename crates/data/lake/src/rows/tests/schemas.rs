@@ -164,14 +164,10 @@ fn a_change_that_rows_cannot_follow_gives_a_warning() {
 }
 
 #[test]
-fn rows_from_before_schema_ids_give_a_warning_for_each_new_default() {
-    let mut table = Files::new(&[]).add(&[r#"{"a":1}"#]);
-    let mut stored = json!(table.columns.profile);
-    stored.as_object_mut().unwrap().remove("writers");
-    table.columns.profile = serde_json::from_value(stored).unwrap();
+fn rows_without_a_schema_id_get_no_default() {
+    let table = Files::new(&[]).add(&[r#"{"a":1}"#]);
     let table = table.add_rows(vec![proto(1, "message M { int32 a = 1; bool b = 2; }").row("{'a':2}")]);
     assert_eq!(table.rows(), ["a=1", "a=2 b=false"]);
-    assert!(warnings(&table).contains("`b`") && !warnings(&table).contains("`a`"));
 }
 
 #[test]

@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use bytes::Bytes;
 use columns::property::MISFITS;
 use parquet::file::reader::{FileReader, SerializedFileReader};
 use protocol::Uuid;
@@ -52,23 +51,42 @@ async fn a_declaration_finds_an_omitted_field_in_committed_and_staged_rows() {
     assert_eq!(tables.records.columns.hidden().next().unwrap().column.kind.to_string(), "struct<a: double, b: long>");
 }
 
-/// Stores the schema and the files that the last version without profiles wrote for these values, with `t:timestamptz`:
-///
-/// ```json
-/// {"rate":0,"e":1,"items":[{"p":1}],"tags":[],"id":9007199254740993,"t":1772359200000}
-/// {"rate":0.15,"E":2,"items":[{"p":2.5}],"tags":["a"],"id":1}
-/// ```
-async fn store_old_table(store: &Store) {
-    let schema = serde_json::from_str(include_str!("old-table/schema.json")).unwrap();
-    let mut writer = Writer::open(store, Kind::Records.location(store, "t"), schema, 0).await.unwrap();
-    for content in [&include_bytes!("old-table/0.parquet")[..], include_bytes!("old-table/1.parquet")] {
-        let file = DataFile { path: writer.table.names.data_file(), rows: 1, ..DataFile::default() };
-        store.put(&file.path, Bytes::from_static(content)).await.unwrap();
-        writer.change(|table| table.append(vec![file], Progress::default(), now_ms()));
+#[tokio::test]
+async fn the_table_of_an_unreleased_build_is_refused_and_not_changed() {
+    for (key, old_value) in [
+        (STATE, None),
+        (STATE, Some(r#"{"needs_scan":true}"#)),
+        (PROFILE, Some("{}")),
+        (PROFILE, Some(r#"{"writers":{"unfilled":[]}}"#)),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+        let mut tables = open(&store).await.unwrap();
+        append(&mut tables, row(0, r#"{"a":1}"#)).await;
+        let writer = &mut tables.records.writer;
+        match old_value {
+            Some(value) => writer.table.metadata.properties.insert(key.into(), value.into()),
+            None => writer.table.metadata.properties.remove(key),
+        };
+        writer.commit(now_ms()).await.unwrap();
+        let location = Kind::Records.location(&store, "t");
+        let files = store.all_files(&location).await.unwrap();
+
+        let message = open(&store).await.map(drop).unwrap_err().to_string();
+        assert!(message.starts_with("an unreleased build of Yeoul created the table"), "{message}");
+        assert!(message.contains("`yeoul lake drop --topic t --execute`"), "{message}");
+        assert_eq!(store.all_files(&location).await.unwrap(), files);
     }
-    writer.table.metadata.last_column_id = 29;
-    writer.table.metadata.properties.insert(MISFITS.into(), r#"{"items.element.p":1,"rate":1}"#.into());
-    writer.commit(now_ms()).await.unwrap();
+}
+
+async fn open(store: &Store) -> Result<Tables> {
+    let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
+    Tables::open(Arc::new(Shared::new(store.clone(), Duration::MAX, 1)), &topic).await
+}
+
+async fn append(tables: &mut Tables, row: Row) {
+    tables.stage(vec![row], "id", &Settings::default()).await.unwrap();
+    tables.commit(&Progress::default(), &Settings::default()).await.unwrap();
 }
 
 async fn finish_merges(tables: &mut Tables) {
@@ -84,30 +102,23 @@ fn visible(tables: &Tables) -> String {
 }
 
 #[tokio::test]
-async fn an_old_table_is_repaired_despite_a_crash_after_each_step() {
+async fn columns_widen_despite_a_crash_after_each_step() {
     let folder = tempfile::tempdir().unwrap();
     let store = Store::open(folder.path().to_str().unwrap()).unwrap();
-    let shared = Arc::new(Shared::new(store.clone(), Duration::MAX, 1));
-    let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
-    let settings = Settings { declarations: "t:timestamptz".into(), ..Settings::default() };
-    let start = async || Tables::open(shared.clone(), &topic).await.unwrap();
-    store_old_table(&store).await;
-    drop(start().await);
-    assert!(!start().await.upgrade(&settings, || true).await.unwrap());
-    assert_eq!(visible(&start().await), "t e id tags");
-    assert!(start().await.upgrade(&settings, || false).await.unwrap());
+    let start = async || open(&store).await.unwrap();
+    append(&mut start().await, row(0, r#"{"rate":0,"id":9007199254740993}"#)).await;
+    append(&mut start().await, row(1, r#"{"rate":0.15,"id":1}"#)).await;
     finish_merges(&mut start().await).await;
 
-    // Only the scan can have found that `id` does not fit a double. The running rewrite lacks its new column.
+    // The running rewrite lacks the new column of `id`.
     let mut tables = start().await;
-    assert_eq!(visible(&tables), "t e_c2ec id");
+    assert_eq!(visible(&tables), "id");
     finish_merges(&mut tables).await;
-    tables.stage(vec![row(2, r#"{"id":0.5}"#)], "id", &settings).await.unwrap();
-    tables.commit(&Progress::default(), &settings).await.unwrap();
+    append(&mut tables, row(2, r#"{"id":0.5}"#)).await;
     let mut tables = start().await;
-    assert_eq!(visible(&tables), "t rate e_c2ec items tags E_308b");
+    assert_eq!(visible(&tables), "rate");
     finish_merges(&mut tables).await;
-    tables.commit(&Progress::default(), &settings).await.unwrap();
+    tables.commit(&Progress::default(), &Settings::default()).await.unwrap();
 
     let Maintained { mut writer, columns, .. } = start().await.records;
     assert!(columns.retired.is_empty() && !writer.table.metadata.properties.contains_key(MISFITS));
@@ -116,14 +127,9 @@ async fn an_old_table_is_repaired_despite_a_crash_after_each_step() {
     for path in store.files(&format!("{}/data", writer.table.metadata.location)).await.unwrap() {
         let file = SerializedFileReader::new(store.get(&path).await.unwrap()).unwrap();
         for row in file.get_row_iter(None).unwrap() {
-            rows.push(Vec::from_iter(row.unwrap().into_columns()[1..8].iter().map(|(_, it)| it.to_string())).join(" "));
+            rows.push(Vec::from_iter(row.unwrap().into_columns()[..2].iter().map(|(_, it)| it.to_string())).join(" "));
         }
     }
     rows.sort();
-    let expected = [
-        r#"0.15 null [{p: 2.5}] 1.000000000 ["a"] 2 null"#,
-        "0E0 1 [{p: 1.0}] 9007199254740993.000000000 [] null null",
-        "null null null 0.500000000 null null null",
-    ];
-    assert_eq!(rows, expected);
+    assert_eq!(rows, ["0.15 1.000000000", "0E0 9007199254740993.000000000", "null 0.500000000"]);
 }
