@@ -4,8 +4,8 @@ use crate::{MIB, gib};
 
 // These four figures come from `bench/README.md`. The unit of CPU time is seconds for each GB.
 const DISK_BYTES_PER_BYTE: f64 = 1.02;
-const WRITE_CPU: f64 = 1.7;
-const READ_CPU: f64 = 0.26;
+const WRITE_CPU: f64 = 2.1;
+const READ_CPU: f64 = 0.7;
 const TLS_WRITE_AND_READ_CPU: (f64, f64) = (0.8, 0.5);
 /// From `bench/tiering.py`, for S3 without TLS.
 const UPLOAD_CPU: f64 = 1.5;
