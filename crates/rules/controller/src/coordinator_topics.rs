@@ -8,6 +8,9 @@ use protocol::ErrorCode;
 
 use crate::Refusal;
 
+/// The topic of the schema registry.
+pub(crate) const SCHEMAS: &str = "_schemas";
+
 /// The state that a coordinator stores in this topic, if any.
 pub(crate) fn state_in(topic: &str) -> Option<&'static str> {
     match topic {

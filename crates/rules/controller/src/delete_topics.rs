@@ -9,7 +9,7 @@ use protocol::messages::{DeleteTopicsRequest, RemoveTopicRecord};
 use protocol::{ErrorCode, Uuid};
 
 use crate::create_topics::config_record;
-use crate::{Context, Decision, Refusal};
+use crate::{Context, Decision, Refusal, coordinator_topics};
 
 /// A topic in a request: a name up to version 5, a name or an id in later versions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +53,7 @@ pub fn delete_topics(
                     .configs
                     .of_topic(&found.name)
                     .get(YEOUL_REGISTRY_HIGHEST_ID)
-                    .filter(|_| &*found.name == "_schemas");
+                    .filter(|_| &*found.name == coordinator_topics::SCHEMAS);
                 records.extend(
                     highest_id
                         .map(|id| config_record(&found.name, YEOUL_REGISTRY_HIGHEST_ID.to_string(), id.to_string())),

@@ -49,7 +49,7 @@ pub(crate) fn switch(context: &Context<'_>, name: &str, settings: &Overrides) ->
     let is_set = |key: Key<OfTopic, bool>| settings.get(key.name).and_then(|text| bool::from_text(text)) == Some(true);
     let generation = context.image.topics.by_name(name).and_then(|topic| context.image.tiers.generation(topic.id));
     match (generation.is_some(), is_set(REMOTE_STORAGE_ENABLE)) {
-        (false, true) if coordinator_topics::is_internal(name) => {
+        (false, true) if coordinator_topics::is_internal(name) || name == coordinator_topics::SCHEMAS => {
             invalid(format!("Topic {name} is internal. The brokers need its records locally, so it cannot be tiered."))
         }
         (false, true) => check_nodes(context).map(|()| Some(true)),

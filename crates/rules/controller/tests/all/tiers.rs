@@ -147,6 +147,14 @@ fn contradicting_settings_are_refused_in_both_orders() {
 }
 
 #[test]
+fn the_topic_of_the_schema_registry_cannot_be_tiered_even_without_compaction() {
+    let cluster = &mut tiered();
+    cluster.apply(&[TopicRecord { name: "_schemas".into(), topic_id: Uuid([3; 16]) }.into()]);
+    assert_eq!(alter(cluster, "_schemas", "cleanup.policy=delete"), "");
+    assert!(alter(cluster, "_schemas", ON).contains("cannot be tiered"));
+}
+
+#[test]
 fn the_default_in_a_brokers_file_does_not_compact_a_tiered_topic() {
     let broker = TestCluster::new(0, &[("log.cleanup.policy", "compact")]).config;
     let own = [("remote.storage.enable".into(), "true".into())].into();
