@@ -108,7 +108,7 @@ impl LogFacts {
 }
 
 /// Returns the log with the highest dirty ratio, among those that are due.
-pub(crate) fn filthiest<T>(logs: impl IntoIterator<Item = (T, DirtyPart)>) -> Option<(T, DirtyPart)> {
+pub(super) fn filthiest<T>(logs: impl IntoIterator<Item = (T, DirtyPart)>) -> Option<(T, DirtyPart)> {
     let by_ratio =
         |a: &(T, DirtyPart), b: &(T, DirtyPart)| a.1.ratio.partial_cmp(&b.1.ratio).unwrap_or(Ordering::Equal);
     logs.into_iter().filter(|(_, dirty_part)| dirty_part.is_due).max_by(by_ratio)

@@ -9,19 +9,20 @@ use std::time::Duration;
 use host::HashMap;
 use protocol::records::{BatchError, BatchHeader, RecordRefs, open_batch, read_end_txn};
 
+use super::CleanerSettings;
 use super::choice::DirtyPart;
+use super::error::CleanError;
 use super::filter::{CleaningRound, Filter, Outcome};
 use super::grouping::{GroupLimits, Member, group};
 use super::input::{OnProgress, ReadBatch, SegmentReader};
 use super::offset_map::OffsetMap;
 use super::output::Output;
 use super::transactions::CleanedTransactions;
-use super::{CleanError, CleanerSettings};
-use crate::files::names;
+use crate::error::StorageError;
+use crate::files::{TopicIdPartition, names};
 use crate::log::{DECOMPRESSED_BYTES_MAX, Inactive, Log, Scan};
 use crate::log_dir::LogDir;
 use crate::segment::{Segment, SegmentError, remedy};
-use crate::{StorageError, TopicIdPartition};
 
 /// The result of a cleaning.
 #[derive(Clone, Debug, PartialEq)]

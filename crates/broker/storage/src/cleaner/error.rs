@@ -3,7 +3,7 @@
 use protocol::records::BatchError;
 use thiserror::Error;
 
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::FileError;
 use crate::segment::SegmentError;
 

@@ -23,7 +23,7 @@ pub(crate) struct GroupLimits {
 }
 
 /// Groups segments so that each group fits into one segment even if all records are kept. A segment that is too large forms its own group.
-pub(crate) fn group(members: &[Member], limits: GroupLimits) -> Vec<Range<usize>> {
+pub(super) fn group(members: &[Member], limits: GroupLimits) -> Vec<Range<usize>> {
     let mut groups: Vec<Range<usize>> = Vec::new();
     for (index, member) in members.iter().enumerate() {
         match groups.last_mut() {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 
-use super::CleanError;
-use crate::StorageError;
+use super::error::CleanError;
+use crate::error::StorageError;
 use crate::files::names;
 use crate::segment::{Segment, check_within};
 

@@ -8,7 +8,6 @@
 
 mod choice;
 mod clean;
-
 mod error;
 mod filter;
 mod grouping;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use host::{File, OpenMode};
 use protocol::records::BatchHeader;
 
-use super::CleanError;
+use super::error::CleanError;
 use super::input::OnProgress;
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::names;
 use crate::files::transaction_index::AbortedTransaction;
 use crate::segment::{PartitionDir, Segment};

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use host::{DirEntry, Disk};
 
-use crate::StorageError;
+use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
 use crate::segment::{FileState, PartitionDir, Segment};
 

@@ -8,11 +8,14 @@ use host::threads::{self, Condvar, JoinHandle, Mutex};
 use host::{HashMap, HashSet, Host};
 
 use super::choice::{DirtyPart, filthiest};
-use super::clean::{Cleaned, Cleaning, UnreadableBatches};
-use super::{CleanError, CleanerSettings};
+use super::clean::Cleaning;
+use super::error::CleanError;
+use super::{Cleaned, CleanerSettings, UnreadableBatches};
+use crate::error::StorageError;
+use crate::files::TopicIdPartition;
 use crate::log::Log;
 use crate::log_dir::LogDir;
-use crate::{StorageError, Throttle, TopicIdPartition};
+use crate::pacing::Throttle;
 
 /// Returns the current settings. Called before each cleaning.
 type Settings = Box<dyn Fn() -> CleanerSettings + Send + Sync>;

@@ -9,9 +9,11 @@ use thiserror::Error;
 use super::read::{Load, RUN_BYTES};
 use super::{DECOMPRESSED_BYTES_MAX, Log, ReadLimit, ReadRequest, SliceData};
 use crate::cleaner::{CleanError, Output};
+use crate::context::ErasedTopic;
+use crate::error::StorageError;
 use crate::files::{names, remove_if_there};
+use crate::log_dir::LogDir;
 use crate::segment::{Segment, check_within};
-use crate::{ErasedTopic, LogDir, StorageError};
 
 /// The reason why a log can still have erased records. Readers do not get them.
 #[derive(Debug, Error)]

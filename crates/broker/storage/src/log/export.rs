@@ -9,10 +9,11 @@ use thiserror::Error;
 
 use super::Log;
 use super::read::{Load, run_from};
+use crate::error::StorageError;
 use crate::files::leader_epochs::EpochStart;
 use crate::files::producer_snapshot;
+use crate::files::transaction_index::AbortedTransaction;
 use crate::segment::{Segment, check_within};
-use crate::{AbortedTransaction, StorageError};
 
 /// Why an export has failed. Discard all its batches.
 #[derive(Debug, Error)]

@@ -9,9 +9,11 @@ use protocol::records::{
     set_base_offset_and_epoch, verify,
 };
 
+use super::segments::BOUNDARY_OFFSETS;
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
+use crate::files::producer_snapshot::ProducerEntry;
+use crate::files::transaction_index::AbortedTransaction;
 use crate::segment::CorruptRange;
-use crate::{AbortedTransaction, ProducerEntry};
 
 /// What a replica has at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,7 +178,7 @@ fn abort_marker(abort: &AbortedTransaction, producers: &[ProducerEntry]) -> Byte
 
 /// Builds a batch that uses up to this many offsets.
 fn without_records(offsets: i64, base_sequence: i32) -> Bytes {
-    let last_offset_delta = offsets.min(super::gaps::BOUNDARY_OFFSETS) as i32 - 1;
+    let last_offset_delta = offsets.min(BOUNDARY_OFFSETS) as i32 - 1;
     empty_batch(&BatchHeader {
         last_offset_delta,
         base_sequence,

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 use host::threads::MutexGuard;
 
 use super::Log;
-use super::destage::DestageState;
-use super::producer_files::is_current;
-use crate::StorageError;
+use super::producer_state::is_current;
+use super::segments::DestageState;
+use crate::error::StorageError;
 use crate::files::names;
 use crate::segment::{MarkerScan, OpenTransactions, Segment, SegmentError, Trust};
 

@@ -9,13 +9,15 @@ use std::sync::Arc;
 use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, read_end_txn};
 
-use super::Log;
-use super::patch::{Patch, RepairResponse};
+use super::patch::Patch;
 use super::read::Load;
+use super::{Log, RepairResponse};
 use crate::cleaner::{CleanError, Output};
+use crate::error::StorageError;
 use crate::files::names;
+use crate::files::transaction_index::AbortedTransaction;
+use crate::log_dir::LogDir;
 use crate::segment::{CorruptRange, Findings, Segment};
-use crate::{AbortedTransaction, LogDir, StorageError};
 
 /// A repair collects about this many bytes in memory. A larger corrupt range at the end of a segment takes several repairs.
 const PATCH_BYTES_MAX: u64 = 64 << 20;

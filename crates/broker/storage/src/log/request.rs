@@ -6,7 +6,8 @@ use bytes::Bytes;
 use host::File;
 use protocol::records::BatchHeader;
 
-use super::{Origin, PendingAppend};
+use super::PendingAppend;
+use crate::producers::Origin;
 use crate::segment::Pages;
 
 /// Parameters of an append.

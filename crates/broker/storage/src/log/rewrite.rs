@@ -4,8 +4,9 @@ use protocol::records::BatchHeader;
 
 use super::Log;
 use crate::cleaner::{CleanError, Output};
+use crate::error::StorageError;
+use crate::log_dir::LogDir;
 use crate::segment::{Findings, Segment};
-use crate::{LogDir, StorageError};
 
 impl Log {
     /// Like [`rewriting`](Log::rewriting), and a shutdown waits for the work. Returns `None` if the log is busy or has changed.

@@ -1,0 +1,273 @@
+//! Decides how appended records reach the disk.
+//!
+//! Small appends share a write of the journal, and one flush covers those of all logs. Large appends are written only once, straight to
+//! their segment. For measurements, see `docs/decisions/large-writes-bypass-the-journal.md`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::Uuid;
+use protocol::records::BatchHeader;
+
+use crate::error::StorageError;
+use crate::journal::{Entry, EntryKind};
+use crate::log::{Log, Writer};
+
+/// The journal notes the end of a log's flushed records at most this often.
+const NOTE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How appended records reach the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::log) enum Route {
+    /// The journal writes them together with those of other logs. They are copied to the segment later.
+    Journal,
+    /// A segment writer writes them to their segment.
+    Segment,
+}
+
+/// The facts that determine the route.
+#[derive(Clone, Copy, Debug)]
+struct RouteFacts {
+    /// A segment writer will write earlier records of the log.
+    is_queued: bool,
+    /// Size of the records that are not acknowledged yet, including the new ones.
+    waiting_bytes: usize,
+    /// From this size on, a flush of the segment is cheaper than writing the records twice.
+    large_bytes: usize,
+    /// The topic acknowledges records when they are in the page cache.
+    acks_from_memory: bool,
+    /// All earlier records are on disk or in the journal. Otherwise, a power failure could leave a gap before the new ones.
+    follows_journal: bool,
+    /// After a crash, the journal would remove newer records from the segment, because it contains a truncation or a deletion of the log.
+    must_use_journal: bool,
+}
+
+fn route(facts: RouteFacts) -> Route {
+    if facts.must_use_journal {
+        assert!(facts.follows_journal, "neither the journal nor the segment can accept the next records");
+        return Route::Journal;
+    }
+    let is_large = facts.waiting_bytes >= facts.large_bytes;
+    let needs_segment = facts.is_queued || facts.acks_from_memory || !facts.follows_journal;
+    if is_large || needs_segment { Route::Segment } else { Route::Journal }
+}
+
+/// The records that a log has passed to the journal and to the segment writers.
+#[derive(Debug)]
+pub(in crate::log) struct Routing {
+    /// All records below this offset are on disk or in the journal's queue.
+    journaled_end: i64,
+    /// The journal contains all records below this offset, or notes that they are flushed.
+    noted_end: i64,
+    /// When the last note was written, by the monotonic clock. `None` if a checkpoint or a new leader epoch needs another note.
+    noted_at: Option<Duration>,
+    /// Size of the records that wait for a segment writer, which the journal's backlog includes.
+    queued_bytes: usize,
+    /// The log is being deleted. After a crash, a journal entry that follows the deletion would revive the log.
+    has_ended: bool,
+}
+
+impl Routing {
+    /// A start flushes the records above the recovery point. Until a checkpoint, only a note can tell the next start so.
+    pub(in crate::log) fn starting_at(end_offset: i64, recovery_point: i64) -> Routing {
+        Routing {
+            journaled_end: end_offset,
+            noted_end: recovery_point,
+            noted_at: None,
+            queued_bytes: 0,
+            has_ended: false,
+        }
+    }
+
+    /// Makes the next segment write add a note to the journal.
+    pub(in crate::log) fn expire_note(&mut self) {
+        self.noted_at = None;
+    }
+
+    pub(in crate::log) fn truncate(&mut self, end_offset: i64) {
+        self.journaled_end = self.journaled_end.min(end_offset);
+        self.noted_end = self.noted_end.min(end_offset);
+    }
+}
+
+impl Log {
+    /// Chooses the route of the next `bytes`. `start` is the log end offset. Admits the records for that route, or fails if they cannot be
+    /// written, for example because the disk is full.
+    pub(in crate::log) fn choose_route(
+        &self,
+        writer: &mut Writer,
+        start: i64,
+        bytes: usize,
+    ) -> Result<Route, StorageError> {
+        let routing = &mut writer.routing;
+        routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
+        let facts = RouteFacts {
+            is_queued: self.backlog.segment_write.get(),
+            waiting_bytes: self.backlog.waiting_bytes() + bytes,
+            large_bytes: self.context.large_writes.threshold_bytes(),
+            acks_from_memory: self.config.load().ack_from_memory,
+            follows_journal: routing.journaled_end >= start,
+            must_use_journal: self.must_use_journal(),
+        };
+        let route = route(facts);
+        match route {
+            Route::Journal => self.context.journal.admit(bytes, self.is_metadata_log())?,
+            Route::Segment => {
+                self.context.journal.add_segment_bytes(bytes)?;
+                routing.queued_bytes += bytes;
+            }
+        }
+        Ok(route)
+    }
+
+    /// Starts to write an append whose batches are already in the tail.
+    pub(in crate::log) fn submit(self: &Arc<Self>, writer: &mut Writer, route: Route, append: Entry) {
+        self.backlog.add_waiting(append.records.len());
+        if route == Route::Journal {
+            return self.submit_to_journal(writer, append);
+        }
+        if self.backlog.segment_write.enter() {
+            let acks_from_memory = self.config().ack_from_memory;
+            self.context.write_to_segment(self.clone(), acks_from_memory);
+        }
+    }
+
+    /// Rejects further appends, and abandons the records that wait for a segment writer.
+    pub(crate) fn begin_deletion(&self) {
+        self.close();
+        self.writer.lock().routing.has_ended = true;
+    }
+
+    /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
+    pub(in crate::log) fn must_use_journal(&self) -> bool {
+        self.is_metadata_log() || self.status.journal_until() > self.context.journal.released()
+    }
+
+    pub(in crate::log) fn is_metadata_log(&self) -> bool {
+        self.id.topic_id == Uuid::METADATA_TOPIC_ID
+    }
+
+    fn submit_to_journal(self: &Arc<Self>, writer: &mut Writer, append: Entry) {
+        let (start, end_offset) = (append.offset, append.end_offset);
+        if writer.routing.noted_end < start {
+            self.note_flushed_end(writer);
+        }
+        self.context.journal.submit_admitted(append);
+        writer.routing.journaled_end = end_offset;
+        writer.routing.noted_end = end_offset;
+    }
+
+    /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which records were flushed,
+    /// so that damage to them is not mistaken for an incomplete write. It also shows that the batches of a leader have no gaps.
+    fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) {
+        let offset = self.offsets.flushed_end();
+        let noted = self.context.journal.submit(Entry {
+            kind: EntryKind::Flushed,
+            owner: self.clone(),
+            offset,
+            end_offset: offset,
+            leader_epoch: leadership.led_epoch().unwrap_or(-1),
+            records: Bytes::new(),
+        });
+        // Without the note, only a damaged disk makes a difference.
+        if noted.is_ok() {
+            routing.noted_end = routing.noted_end.max(offset);
+            routing.noted_at = Some(self.context.host.clock.monotonic());
+        }
+    }
+
+    /// Does the same if the last time was long ago.
+    fn note_flushed_end_if_due(self: &Arc<Self>, writer: &mut Writer) {
+        let Routing { noted_at, noted_end, has_ended, .. } = writer.routing;
+        let is_old = |at: Duration| self.context.host.clock.monotonic().saturating_sub(at) >= NOTE_INTERVAL;
+        let is_due = noted_at.is_none_or(is_old) && self.offsets.flushed_end() > noted_end;
+        if is_due && !has_ended {
+            self.note_flushed_end(writer);
+        }
+    }
+
+    /// Prepares a checkpoint, which releases the last note in the journal.
+    pub(crate) fn expire_note(&self) {
+        self.writer.lock().routing.expire_note();
+    }
+
+    /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer must write them too.
+    /// Otherwise, this passes them to the journal.
+    pub(in crate::log) fn end_segment_write(self: &Arc<Self>, has_failed: bool) -> bool {
+        let mut writer = self.writer.lock();
+        self.note_flushed_end_if_due(&mut writer);
+        let routing = &mut writer.routing;
+        let tail = self.tail.read();
+        let rest: usize = tail.since(self.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
+        // After a change of the settings, earlier records can still be only in the page cache. The journal cannot continue after them.
+        let follows_cache = tail.start_offset() > self.durable_end_offset();
+        drop(tail);
+        let rest_queued = rest.min(routing.queued_bytes);
+        self.backlog.set_waiting(rest);
+        let is_lost = routing.has_ended || self.is_deleted() || self.status.is_broken();
+        let has_rest = rest_queued > 0 && !is_lost;
+        let is_large = rest >= self.context.large_writes.threshold_bytes();
+        let needs_segment = is_large || follows_cache || self.config.load().ack_from_memory;
+        let continues = has_rest && !has_failed && needs_segment && !self.must_use_journal();
+        let still_queued = if continues { rest_queued } else { 0 };
+        let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
+        self.context.journal.subtract_segment_bytes(written);
+        if has_rest && !continues {
+            self.journal_rest(&mut writer);
+        }
+        self.backlog.segment_write.set(continues);
+        continues
+    }
+
+    /// Submits all batches to the journal that it does not have and that are not on disk. The journal admitted them for the segment writer.
+    fn journal_rest(self: &Arc<Self>, writer: &mut Writer) {
+        let routing = &mut writer.routing;
+        routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
+        let batches: Vec<_> = self.tail.read().since(routing.journaled_end).cloned().collect();
+        for batch in batches {
+            let append = Entry {
+                kind: EntryKind::Append,
+                owner: self.clone(),
+                offset: batch.base_offset,
+                end_offset: batch.last_offset + 1,
+                leader_epoch: BatchHeader::parse(&batch.bytes).map_or(-1, |header| header.partition_leader_epoch),
+                records: batch.bytes,
+            };
+            self.submit_to_journal(writer, append);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SMALL: RouteFacts = RouteFacts {
+        is_queued: false,
+        waiting_bytes: 99,
+        large_bytes: 100,
+        acks_from_memory: false,
+        follows_journal: true,
+        must_use_journal: false,
+    };
+
+    #[test]
+    fn small_appends_use_the_journal_and_large_ones_the_segment() {
+        assert_eq!(route(SMALL), Route::Journal);
+        assert_eq!(route(RouteFacts { waiting_bytes: 100, ..SMALL }), Route::Segment);
+    }
+
+    #[test]
+    fn an_append_that_the_journal_cannot_continue_uses_the_segment() {
+        assert_eq!(route(RouteFacts { follows_journal: false, ..SMALL }), Route::Segment);
+        assert_eq!(route(RouteFacts { acks_from_memory: true, ..SMALL }), Route::Segment);
+        assert_eq!(route(RouteFacts { is_queued: true, ..SMALL }), Route::Segment);
+    }
+
+    #[test]
+    fn after_a_truncation_all_appends_use_the_journal() {
+        let truncated = RouteFacts { must_use_journal: true, waiting_bytes: 1000, acks_from_memory: true, ..SMALL };
+        assert_eq!(route(truncated), Route::Journal);
+    }
+}

@@ -1,0 +1,363 @@
+//! Reads records from a log.
+
+mod aborted;
+mod age;
+mod lookup;
+mod watch;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::records::Batches;
+
+pub(super) use aborted::RecentlyAborted;
+pub use age::{NextMessage, timestamp_at};
+pub use watch::Watch;
+pub(super) use watch::Watchers;
+
+use super::state::Tail;
+use super::{Log, LogSlice, ReadError, ReadLimit, ReadRequest, SliceData};
+use crate::context::ReadCheck;
+use crate::error::StorageError;
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::segment::{BatchChecker, Pages, Segment, SegmentError, SegmentRange};
+
+/// Bytes per read when batches are only inspected.
+pub(super) const RUN_BYTES: usize = 1024 * 1024;
+
+/// How [`Log::load_with`] reads a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    /// Through the page cache, for a caller that can use damaged batches.
+    Unverified,
+    /// Through the page cache.
+    Verified,
+    /// Past the page cache, which can hide the damage of the disk.
+    VerifiedOnDisk,
+}
+
+impl Load {
+    /// Reads bytes for a check. A failure makes their segment a suspect.
+    fn read(self, pages: &Pages, positions: Range<u64>, check: &ReadCheck) -> std::io::Result<Vec<u8>> {
+        let read = if self == Load::VerifiedOnDisk {
+            let mut bytes = vec![0; (positions.end - positions.start) as usize];
+            pages.file.read_exact_uncached_at(&mut bytes, positions.start).map(|()| bytes)
+        } else {
+            pages.read(positions)
+        };
+        read.inspect_err(|_| check.suspect())
+    }
+}
+
+impl Log {
+    /// Reads whole batches, starting with the one that contains `offset`. Returns references to batches in memory, or a range of a segment
+    /// file. Can block on disk I/O if the offset [is cold](Log::is_cold).
+    ///
+    /// # Errors
+    /// - `OffsetOutOfRange`: the offset is above the log end offset, or below the log start offset when the read ends. An offset between
+    ///   the limit and the log end offset is no error: the slice is empty.
+    /// - `Deleted`: the log was deleted before or during the read.
+    /// - `Storage`: a segment is unreadable, the header of the first batch is damaged, or the offset is in a [corrupt range](Log::corrupt_ranges). A failed
+    ///   disk takes the log directory offline.
+    pub fn read(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
+        self.checked_read(|| self.read_slice(request))
+    }
+
+    /// Runs a read of a log that is not deleted, and reports a failed disk. A deletion can overtake the read, and removes its records and
+    /// files. So the result counts only if the log still exists afterwards.
+    pub(super) fn checked_read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
+        let result = (!self.is_deleted()).then(read).filter(|_| !self.is_deleted()).ok_or(ReadError::Deleted)?;
+        if let Err(ReadError::Storage(error)) = &result {
+            self.handle_disk_error(error);
+        }
+        result
+    }
+
+    fn read_slice(&self, request: ReadRequest) -> Result<LogSlice, ReadError> {
+        let high_watermark = self.high_watermark();
+        let last_stable_offset = self.last_stable_offset().min(high_watermark);
+        let log_end_offset = self.log_end_offset();
+        let log_start_offset = self.local_log_start_offset();
+        let offset = request.offset;
+        if offset < log_start_offset || offset > log_end_offset {
+            return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
+        }
+        let limit = match request.up_to {
+            ReadLimit::LogEnd => log_end_offset,
+            ReadLimit::Follower => self.offsets.fetchable_end(),
+            ReadLimit::HighWatermark => high_watermark,
+            ReadLimit::LastStable => last_stable_offset,
+        };
+        let wants_records = request.max_bytes > 0 || request.min_one_batch;
+        let read =
+            || self.check_whole(offset).map_err(StorageError::from).and_then(|()| self.read_visible(&request, limit));
+        let data = if offset < limit && wants_records { read() } else { Ok(SliceData::Empty) };
+        // The segment may have been deleted during the read. Then the result can be empty or from a later segment.
+        let log_start_offset = self.local_log_start_offset();
+        if offset < log_start_offset {
+            return Err(ReadError::OffsetOutOfRange { offset, log_start_offset, log_end_offset });
+        }
+        let data = data?;
+        Ok(LogSlice { high_watermark, last_stable_offset, log_start_offset, log_end_offset, readable_end: limit, data })
+    }
+
+    /// Returns the offset after the last record that a read with this limit returns.
+    pub fn readable_end(&self, up_to: ReadLimit) -> i64 {
+        match up_to {
+            ReadLimit::LogEnd => self.log_end_offset(),
+            ReadLimit::Follower => self.offsets.fetchable_end(),
+            ReadLimit::HighWatermark => self.high_watermark(),
+            ReadLimit::LastStable => self.last_stable_offset(),
+        }
+    }
+
+    /// Returns the size of the batches before an offset since the log was opened. Returns `None` if later batches are no longer in memory.
+    /// Never blocks on disk I/O.
+    pub fn bytes_before(&self, offset: i64) -> Option<u64> {
+        self.tail.read().bytes_before(offset)
+    }
+
+    pub(super) fn read_below(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+        {
+            let tail = self.tail.read();
+            if request.offset >= tail.start_offset() {
+                return Ok(read_tail(&tail, request, limit));
+            }
+        }
+        match self.in_segments(|| self.read_file(request, limit))? {
+            Some(data) => Ok(data),
+            // A running truncation can hide batches too, and the read must not skip them.
+            None => self.in_unchanged_segments(|| self.read_across_gap(request, limit)),
+        }
+    }
+
+    /// Like [`read_below`](Log::read_below). Where a reader [has failed](Pages::doubt), the result ends before the first damaged batch, and
+    /// a read of that batch fails.
+    pub(super) fn read_intact(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+        let is_below_tail = self.is_below_tail(request.offset);
+        let data = self.read_below(request, limit)?;
+        let has_offset = matches!(data, SliceData::File { base_offset, .. } if base_offset <= request.offset);
+        if is_below_tail && !has_offset {
+            self.in_segments(|| self.verify_gap(request.offset))?;
+        }
+        match data {
+            SliceData::File { pages, position, len, .. } if pages.is_doubted(&(position..position + len as u64)) => {
+                let request = ReadRequest { max_bytes: len.min(RUN_BYTES), ..*request };
+                let max_bytes = self.in_segments(|| self.intact_bytes(self.read_below(&request, limit)?))?;
+                self.read_below(&ReadRequest { max_bytes, ..request }, limit)
+            }
+            data => Ok(data),
+        }
+    }
+
+    fn verify_gap(&self, offset: i64) -> Result<(), SegmentError> {
+        let Some(segment) = self.segment_holding(offset) else { return Ok(()) };
+        segment.verify_gap(offset).inspect_err(|error| self.suspect_after(error, &segment))
+    }
+
+    /// Returns the size of the batches before the first damaged one. Fails if there are none.
+    fn intact_bytes(&self, data: SliceData) -> Result<usize, StorageError> {
+        let SliceData::File { pages, mut check, position, len, .. } = data else { return Ok(data.len()) };
+        let read = Load::Verified.read(&pages, position..position + len as u64, &check);
+        let run = read.map_err(|source| StorageError::io(self.dir(), source))?;
+        let mut end = position;
+        let checked = Batches::new(&run).try_for_each(|batch| {
+            let (_, bytes) = batch?;
+            check.feed(bytes).map(|()| end += bytes.len() as u64)
+        });
+        pages.trust(&(position..end));
+        let checked = checked.map_err(|fault| pages.segment.corrupt(end, fault));
+        match checked.inspect_err(|error| pages.evict_damaged(error)) {
+            Err(error) if end == position => Err(error.into()),
+            _ => Ok((end - position) as usize),
+        }
+    }
+
+    /// Continues in the tail if the segments end with a gap from compaction.
+    fn read_across_gap(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+        loop {
+            let tail_start = self.tail.read().start_offset();
+            if let Some(data) = self.read_file(request, limit)? {
+                return Ok(data);
+            }
+            // A failed full truncation has removed segments, but not the tail.
+            if self.offsets.is_truncating_fully() {
+                return Ok(SliceData::Empty);
+            }
+            // Otherwise batches have left the tail after the search in the segments.
+            let tail = self.tail.read();
+            if tail.start_offset() <= tail_start {
+                return Ok(read_tail(&tail, request, limit));
+            }
+        }
+    }
+
+    /// Finds the range in a segment file. Returns `None` if no segment has a batch at or after the offset.
+    fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<Option<SliceData>, StorageError> {
+        let mut segment = self.segment_holding(request.offset);
+        while let Some(current) = segment {
+            let found = self.find_range(&current, request, limit);
+            if let Some((range, pages)) = found.inspect_err(|error| self.suspect_after(error, &current))? {
+                let SegmentRange { position, len, base_offset, end_offset } = range;
+                let offsets = base_offset..end_offset;
+                let is_unlisted = current.findings().is_some_and(|found| found.has_unlisted_epochs);
+                let epochs = if is_unlisted { LeaderEpochs::default() } else { self.expected_epochs(&offsets) };
+                let check = self.context.suspects.watch(self, &current, BatchChecker::new(len, offsets, epochs));
+                let file = Arc::clone(&pages.file);
+                let may_have_empty_batches = current.has_empty_batches();
+                return Ok(Some(SliceData::File {
+                    file,
+                    position,
+                    len,
+                    base_offset,
+                    end_offset,
+                    may_have_empty_batches,
+                    pages,
+                    check,
+                }));
+            }
+            if current.locate(request.offset, current.size())?.is_some() {
+                return Ok(Some(SliceData::Empty));
+            }
+            if current.base_offset() > request.offset {
+                self.check_continues(&current)?;
+            }
+            segment = self.segment_after(&current);
+            segment.iter().try_for_each(|next| next.check_start())?;
+        }
+        Ok(None)
+    }
+
+    fn find_range(
+        &self,
+        segment: &Arc<Segment>,
+        request: &ReadRequest,
+        limit: i64,
+    ) -> Result<Option<(SegmentRange, Pages)>, SegmentError> {
+        let cold_reads = Arc::clone(&self.context.cold_reads);
+        let begun = cold_reads.clock.monotonic();
+        let mut pages =
+            Pages { segment: Arc::clone(segment), file: segment.log_file()?, cold_reads, search_time: Duration::ZERO };
+        pages.load_unchecked(request.offset, request.max_bytes);
+        let range = segment.range(request.offset, request.max_bytes, request.min_one_batch, limit);
+        pages.search_time = pages.cold_reads.clock.monotonic().saturating_sub(begun);
+        Ok(range.inspect_err(|error| pages.evict_damaged(error))?.map(|range| (range, pages)))
+    }
+
+    /// It is below the log start offset until retention has removed the expired segments.
+    pub(super) fn first_segment_offset(&self) -> i64 {
+        self.segments.read().first().map_or(0, |segment| segment.base_offset())
+    }
+
+    /// Returns the segment that contains an offset.
+    pub(crate) fn segment_holding(&self, offset: i64) -> Option<Arc<Segment>> {
+        let segments = self.segments.read();
+        segments.get(index_holding(&segments, offset)).cloned()
+    }
+
+    /// Returns the segment that contains an offset, and the later ones.
+    pub(crate) fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
+        let segments = self.segments.read();
+        segments[index_holding(&segments, offset)..].to_vec()
+    }
+
+    pub(super) fn segment_after(&self, segment: &Segment) -> Option<Arc<Segment>> {
+        let segments = self.segments.read();
+        let after = segments.partition_point(|known| known.base_offset() <= segment.base_offset());
+        segments.get(after).cloned()
+    }
+
+    /// Returns the end of the last whole batch below an offset, or the start of the first segment if there is no such batch.
+    pub(super) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
+        {
+            let tail = self.tail.read();
+            if offset >= tail.start_offset() {
+                return Ok(tail.since(offset).next().map_or(tail.end_offset(), |batch| batch.base_offset));
+            }
+        }
+        self.in_segments(|| self.stored_end_below(offset))
+    }
+
+    fn stored_end_below(&self, offset: i64) -> Result<i64, StorageError> {
+        let (segments, mut end_offset) = (self.segments.read().clone(), offset);
+        for segment in segments.iter().rev().filter(|segment| segment.base_offset() <= offset) {
+            end_offset = segment.end_below(offset)?;
+            if end_offset > segment.base_offset() || end_offset <= self.local_log_start_offset() {
+                break;
+            }
+        }
+        Ok(end_offset)
+    }
+
+    /// Like [`read_run`](Log::read_run) for a copy of the log, which must not skip a corrupt range.
+    pub(super) fn read_whole_run(&self, offset: i64, limit: i64, load: Load) -> Result<Option<Bytes>, StorageError> {
+        self.check_whole(offset)?;
+        self.load_with(self.read_below(&run_from(offset), limit)?, load)
+    }
+
+    /// Returns whole, unverified batches from an offset on. Returns `None` if there are none below `limit`. It skips
+    /// the segments that retention has deleted, so a caller that needs each batch must check the start of the log afterwards.
+    pub(super) fn read_run(&self, offset: i64, limit: i64) -> Result<Option<Bytes>, StorageError> {
+        self.load_with(self.read_below(&run_from(offset), limit)?, Load::Unverified)
+    }
+
+    /// Copies the batches of a read into one buffer, or returns `None` if there are none. Can block on disk I/O.
+    ///
+    /// # Errors
+    /// The file is unreadable, or a batch fails the [`BatchChecker`]. The segment is then a [suspect](crate::LogDir::next_suspect). A
+    /// failed disk takes the log directory offline.
+    pub fn load(&self, data: SliceData) -> Result<Option<Bytes>, StorageError> {
+        self.load_with(data, Load::Verified).inspect_err(|error| self.handle_disk_error(error))
+    }
+
+    pub(super) fn load_with(&self, data: SliceData, load: Load) -> Result<Option<Bytes>, StorageError> {
+        match data {
+            SliceData::Empty => Ok(None),
+            SliceData::Memory(batches) => Ok(Some(batches.concat().into())),
+            SliceData::File { pages, position, len, base_offset, mut check, .. } => {
+                let positions = position..position + len as u64;
+                let read = load.read(&pages, positions.clone(), &check);
+                let bytes = read.map_err(|source| StorageError::io(self.dir(), source))?;
+                pages.consume(&positions);
+                if load != Load::Unverified
+                    && let Err(fault) = check.feed(&bytes)
+                {
+                    pages.doubt(positions);
+                    return Err(self.damage_at(base_offset, fault));
+                }
+                Ok(Some(bytes.into()))
+            }
+        }
+    }
+}
+
+impl SliceData {
+    /// Verifies the batches in a file without keeping them. After a failure, the next read ends before the damage. Can block on disk I/O.
+    pub fn is_intact(&self) -> bool {
+        let SliceData::File { pages, position, len, check, .. } = self else { return true };
+        let (mut check, end) = (check.clone(), position + *len as u64);
+        let mut chunks = (*position..end).step_by(RUN_BYTES).map(|start| start..end.min(start + RUN_BYTES as u64));
+        let is_intact =
+            chunks.all(|chunk| Load::Verified.read(pages, chunk, &check).is_ok_and(|bytes| check.feed(&bytes).is_ok()));
+        if !is_intact {
+            pages.doubt(*position..end);
+        }
+        is_intact
+    }
+}
+
+pub(super) fn run_from(offset: i64) -> ReadRequest {
+    ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd }
+}
+
+fn read_tail(tail: &Tail, request: &ReadRequest, limit: i64) -> SliceData {
+    let batches = tail.read(request.offset, limit, request.max_bytes, request.min_one_batch);
+    if batches.is_empty() { SliceData::Empty } else { SliceData::Memory(batches) }
+}
+
+/// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.
+fn index_holding(segments: &[Arc<Segment>], offset: i64) -> usize {
+    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
+}

@@ -1,0 +1,138 @@
+//! Changes of a replica's role.
+
+mod compaction;
+mod copy;
+mod epochs;
+mod leadership;
+
+use std::sync::Arc;
+
+use protocol::Uuid;
+
+pub(crate) use compaction::Inactive;
+pub(super) use copy::MoveState;
+pub use leadership::LeadershipError;
+pub(super) use leadership::{Leadership, Role};
+
+use super::{Log, Writer};
+
+impl Log {
+    /// Starts a leadership: from now on, the log accepts appends of this leader epoch only. The epoch starts at the log end offset. The
+    /// high watermark follows the records of this replica, as if there was no other one. Changes nothing if the role is the same.
+    ///
+    /// # Errors
+    /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed. The log keeps its role.
+    pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
+        // No other replica can restore missing first segments.
+        self.missing_start().inspect(|range| self.raise_start(range.offsets.end));
+        self.set_all_in_sync(true);
+        self.lead(leader_epoch, false)
+    }
+
+    /// Like [`become_leader`](Log::become_leader), for a partition with several replicas. The high watermark starts at the
+    /// [known](Log::known_high_watermark) offset, and only [`raise_high_watermark`](Log::raise_high_watermark) raises it.
+    ///
+    /// # Errors
+    /// `OldEpoch` or `Truncating`, as for [`become_leader`](Log::become_leader).
+    pub fn lead_followers(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
+        self.lead(leader_epoch, true)
+    }
+
+    fn lead(self: &Arc<Self>, leader_epoch: i32, has_followers: bool) -> Result<(), LeadershipError> {
+        let mut writer = self.writer.lock();
+        let replicated_end = has_followers.then(|| self.high_watermark_of(&writer));
+        if self.is_truncating() {
+            return Err(LeadershipError::Truncating);
+        }
+        let is_new_epoch = writer.leadership.led_epoch() != Some(leader_epoch);
+        writer.leadership.begin(Role::Leader, leader_epoch)?;
+        self.status.note_role();
+        if is_new_epoch {
+            writer.routing.expire_note();
+            writer.producers.allow_searches();
+        }
+        let high_watermark = self.high_watermark();
+        self.begin_epoch(leader_epoch);
+        self.offsets.set_replicated_end(replicated_end);
+        drop(writer);
+        self.announce_if_above(high_watermark);
+        Ok(())
+    }
+
+    /// Starts a new leader epoch at the log end offset. The caller holds `writer`.
+    pub(super) fn begin_epoch(&self, leader_epoch: i32) {
+        if self.latest_epoch().is_none_or(|latest| latest < leader_epoch) {
+            self.epochs.write().assign(leader_epoch, self.log_end_offset());
+        }
+    }
+
+    /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change
+    /// the log. The high watermark starts at the [known](Log::known_high_watermark) offset.
+    ///
+    /// # Errors
+    /// `OldEpoch` if the log has a newer leader epoch. It keeps its role.
+    pub fn become_follower(&self, leader_epoch: i32) -> Result<(), LeadershipError> {
+        let mut writer = self.writer.lock();
+        let high_watermark = self.high_watermark_of(&writer);
+        writer.leadership.begin(Role::Follower, leader_epoch)?;
+        self.status.note_role();
+        self.offsets.set_replicated_end(Some(high_watermark));
+        self.status.set_has_consumers(false);
+        Ok(())
+    }
+
+    /// Returns the leader epoch of the role. `None` if the log has had no role since it was opened.
+    pub fn role_epoch(&self) -> Option<i32> {
+        self.writer.lock().leadership.epoch()
+    }
+
+    /// Lets a follower keep its newest batches in memory like a leader, until its leader epoch ends.
+    pub fn note_consumer(&self) {
+        self.status.set_has_consumers(true);
+    }
+
+    /// Whether a consumer has read from this follower in its leader epoch (KIP-392).
+    pub fn has_consumers(&self) -> bool {
+        self.status.has_consumers()
+    }
+
+    /// The metadata log does not count, because its own node reads it in each role.
+    pub(crate) fn is_follower(&self) -> bool {
+        self.id.topic_id != Uuid::METADATA_TOPIC_ID && self.writer.lock().leadership.is_follower()
+    }
+
+    /// Moves a follower to this leader epoch, so that no truncation of an earlier epoch can begin. Returns whether a truncation has begun
+    /// and is not complete.
+    pub fn fence_truncations(&self, leader_epoch: i32) -> bool {
+        let leadership = &mut self.writer.lock().leadership;
+        leadership.is_follower() && leadership.begin(Role::Follower, leader_epoch).is_ok() && self.is_truncating()
+    }
+
+    /// Returns the high watermark. A log without a role returns the stored offset, because other replicas may lack its last records.
+    pub fn known_high_watermark(&self) -> i64 {
+        self.high_watermark_of(&self.writer.lock())
+    }
+
+    fn high_watermark_of(&self, writer: &Writer) -> i64 {
+        if writer.leadership.is_known() {
+            return self.high_watermark();
+        }
+        let stored = self.context.stored_high_watermark(&self.id.topic_partition());
+        stored.min(self.acknowledged_end()).max(self.local_log_start_offset())
+    }
+
+    /// Raises the high watermark to an offset that all in-sync replicas have reached. It never passes the records that this replica has
+    /// stored.
+    pub fn raise_high_watermark(self: &Arc<Self>, offset: i64) {
+        let high_watermark = self.high_watermark();
+        self.offsets.raise_replicated_end(offset);
+        self.announce_if_above(high_watermark);
+    }
+
+    fn announce_if_above(self: &Arc<Self>, high_watermark: i64) {
+        if self.high_watermark() > high_watermark {
+            self.announce_high_watermark();
+            self.context.announcer.announce();
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! `N.unflushed`: an empty file that says that the segment which ends at offset N may not be flushed.
+//!
+//! If a topic acknowledges records from memory, a power failure can remove the end of a segment and keep the next one. Compaction leaves the
+//! same kind of gap, but only below the recovery point. If the recovery point is lost, these marks tell both cases apart.
+//!
+//! A mark needs no flush: it is created before the next segment, and the file system keeps the changes of a directory in order.
+
+use std::io;
+use std::path::PathBuf;
+
+use host::{DirEntry, OpenMode};
+
+use super::destage::DestageState;
+use crate::error::StorageError;
+use crate::files::names;
+use crate::log::Log;
+
+/// Returns the offsets of the marks among the files.
+pub(in crate::log) fn unflushed_ends(entries: &[DirEntry]) -> impl Iterator<Item = i64> {
+    entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::UNFLUSHED))
+}
+
+impl Log {
+    /// Marks the segment that ends at an offset. Call this before the next segment is created.
+    pub(in crate::log) fn mark_unflushed(&self, state: &mut DestageState, end_offset: i64) -> Result<(), StorageError> {
+        let path = self.mark_path(end_offset);
+        self.partition_dir.disk.open(&path, OpenMode::ReadWrite).map_err(|source| StorageError::io(&path, source))?;
+        state.unflushed_ends.push(end_offset);
+        Ok(())
+    }
+
+    /// Removes the marks up to a recovery point, before compaction can change their segments.
+    pub(in crate::log) fn remove_marks(
+        &self,
+        state: &mut DestageState,
+        recovery_point: i64,
+    ) -> Result<(), StorageError> {
+        for path in state.unflushed_ends.iter().filter(|end| **end <= recovery_point).map(|end| self.mark_path(*end)) {
+            match self.partition_dir.disk.remove_file(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                removed => removed.map_err(|source| StorageError::io(&path, source))?,
+            }
+        }
+        state.unflushed_ends.retain(|end| *end > recovery_point);
+        Ok(())
+    }
+
+    fn mark_path(&self, end_offset: i64) -> PathBuf {
+        self.partition_dir.path.join(names::of_offset(end_offset, names::UNFLUSHED))
+    }
+}

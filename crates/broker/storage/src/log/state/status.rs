@@ -1,0 +1,107 @@
+//! The conditions that restrict a log.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+
+use crate::journal::Lsn;
+
+/// Conditions that change rarely, and that any thread reads without a lock.
+#[derive(Default)]
+pub(in crate::log) struct Status {
+    closed: AtomicBool,
+    deleted: AtomicBool,
+    broken: AtomicBool,
+    has_role: AtomicBool,
+    has_consumers: AtomicBool,
+    are_all_in_sync: AtomicBool,
+    is_unflushed_fetchable: AtomicBool,
+    /// The leader epoch after the fenced one, or 0.
+    first_unfenced_epoch: AtomicI64,
+    journal_until: AtomicU64,
+}
+
+impl Status {
+    /// Returns whether the log rejects appends because of a shutdown, a deletion or a move.
+    pub(in crate::log) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    /// The caller holds `writer`, so that no append is running.
+    pub(in crate::log) fn set_closed(&self, is_closed: bool) {
+        self.closed.store(is_closed, Ordering::Release);
+    }
+
+    /// Returns whether the log has led or followed since it was opened.
+    pub(in crate::log) fn has_role(&self) -> bool {
+        self.has_role.load(Ordering::Acquire)
+    }
+
+    pub(in crate::log) fn note_role(&self) {
+        self.has_role.store(true, Ordering::Release);
+    }
+
+    pub(in crate::log) fn is_deleted(&self) -> bool {
+        self.deleted.load(Ordering::Acquire)
+    }
+
+    /// The caller holds `destage`, so that no thread writes to the files.
+    pub(in crate::log) fn mark_deleted(&self) {
+        self.deleted.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the journal has dropped the queued appends of the log. It must be [reset](crate::Log::reset) before it accepts more.
+    pub(in crate::log) fn is_broken(&self) -> bool {
+        self.broken.load(Ordering::Acquire)
+    }
+
+    /// Returns whether the log was intact until now.
+    pub(in crate::log) fn mark_broken(&self) -> bool {
+        !self.broken.swap(true, Ordering::AcqRel)
+    }
+
+    pub(in crate::log) fn clear_broken(&self) {
+        self.broken.store(false, Ordering::Release);
+    }
+
+    /// Returns whether a consumer has read from this follower in its leader epoch.
+    pub(in crate::log) fn has_consumers(&self) -> bool {
+        self.has_consumers.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::log) fn set_has_consumers(&self, has_consumers: bool) {
+        self.has_consumers.store(has_consumers, Ordering::Relaxed);
+    }
+
+    pub(in crate::log) fn are_all_in_sync(&self) -> bool {
+        self.are_all_in_sync.load(Ordering::Acquire)
+    }
+
+    pub(in crate::log) fn set_all_in_sync(&self, are_all_in_sync: bool) {
+        self.are_all_in_sync.store(are_all_in_sync, Ordering::Release);
+    }
+
+    pub(in crate::log) fn is_unflushed_fetchable(&self) -> bool {
+        self.is_unflushed_fetchable.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::log) fn set_unflushed_fetchable(&self, is_fetchable: bool) {
+        self.is_unflushed_fetchable.store(is_fetchable, Ordering::Relaxed);
+    }
+
+    pub(in crate::log) fn fenced_epoch(&self) -> Option<i32> {
+        i32::try_from(self.first_unfenced_epoch.load(Ordering::Acquire) - 1).ok().filter(|epoch| *epoch >= 0)
+    }
+
+    /// The caller holds `writer`, so that no append is running.
+    pub(in crate::log) fn fence_epoch(&self, leader_epoch: i32) {
+        self.first_unfenced_epoch.store(i64::from(leader_epoch) + 1, Ordering::Release);
+    }
+
+    /// Returns the journal entry of the last truncation or deletion. Until the journal has released it, all records must go to the journal.
+    pub(in crate::log) fn journal_until(&self) -> Lsn {
+        Lsn(self.journal_until.load(Ordering::Acquire))
+    }
+
+    pub(in crate::log) fn use_journal_until(&self, lsn: Lsn) {
+        self.journal_until.store(lsn.0, Ordering::Release);
+    }
+}
