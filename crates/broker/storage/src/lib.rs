@@ -18,8 +18,13 @@
 //! | 6 | `journal` | the write-ahead log of all partitions |
 //! | 7 | `context` | what logs share: memory, work queues, checkpoint files, health |
 //! | 8 | `log` | one partition: appends, reads, flushes and truncations |
-//! | 9 | `log_dir` | all logs of a disk: start, shutdown, threads and deletions |
-//! | 10 | `cleaner` | compaction |
+//! | 9 | `export` | reads verified records for the tier |
+//! | 10 | `index_rebuild` | restores transaction indexes from the batches |
+//! | 11 | `log_dir` | all logs of a disk: start, shutdown, threads and deletions |
+//! | 12 | `rewrite` | writes a new segment, and commits it in place of others |
+//! | 13 | `erasure` | rewrites segments without their erased records |
+//! | 14 | `repair` | finds damage, and fills it with the batches of other replicas |
+//! | 15 | `cleaner` | compaction |
 //!
 //! # The life of a batch
 //!
@@ -35,7 +40,7 @@
 //! ```
 //!
 //! 1. [`Log::append`] checks the CRC, the header, the size and the [producer's](producers) sequence number. It writes the offset and the
-//!    leader epoch into the batch, adds it to the tail, and chooses its route (`log::route`). It returns a [`PendingAppend`] to wait for.
+//!    leader epoch into the batch, adds it to the tail, and chooses its route (`log::append::route`). It returns a [`PendingAppend`] to wait for.
 //! 2. Small appends: the journal thread writes the queued batches of all partitions with one direct write. Large appends: a segment writer
 //!    writes the batches to their segment and flushes it. With `yeoul.acks.flush=false`, it writes them only to the page cache.
 //! 3. The same thread raises the log's [acknowledged end](Log::acknowledged_end), and completes the pending appends below it. The
@@ -47,7 +52,7 @@
 //!    always evicts the batches of followers without consumers, and those of quiet logs if there are hundreds. The pages of the segment
 //!    stay in the page cache until the kernel needs the memory.
 //!
-//! `log::offsets` defines the offset that each step advances, and their order.
+//! `log::state::offsets` defines the offset that each step advances, and their order.
 //!
 //! # Reading
 //! [`Log::read`] returns whole batches and copies none. New batches come from the tail. For [cold](Log::is_cold) offsets, it returns a
@@ -65,10 +70,10 @@
 //! The [`Cleaner`] compacts only inactive segments below the recovery point. It writes new segments next to the old ones, replaces the old
 //! ones by renaming, and removes their batches from the tail. A reader of an old segment keeps its open file.
 //!
-//! [Erased records](LogDir::set_erased) are hidden from reads at once. [`LogDir::erase_in_logs`] then replaces their segments in the same way.
+//! [Erased records](LogDir::set_erased) are hidden from reads at once. [`erase_in_logs`] then replaces their segments in the same way.
 //!
 //! # Damage
-//! A [`Scan`] finds the [corrupt ranges](Log::corrupt_ranges) of a segment, and reads then refuse them. A [`Repair`] collects the [responses](Log::read_for_repair) of other
+//! A [`Scan`] finds the [corrupt ranges](Log::corrupt_ranges) of a segment, and reads then refuse them. A [`Repair`] collects the [responses](RepairResponse::read) of other
 //! replicas, and replaces the segment as the cleaner does.
 //!
 //! # Threads
@@ -89,7 +94,7 @@
 //!
 //! # Locks
 //! Each log has its own locks, and [`Log`](Log#locks) states their order. Two of them divide the work. `writer` orders the appends, and
-//! only a truncation holds it during disk I/O. `destage` belongs to the thread that changes the log's files. So an append does not wait
+//! only a truncation holds it during disk I/O. `destage` protects the log's files, and only [`LogSegments`] takes it. So an append does not wait
 //! for a flush, and a read from the tail waits for neither. The offsets are atomics, which any thread reads without a lock.
 //!
 //! A thread can acquire the locks of the journal and of the work queues while it holds those of a log. It must not wait for the journal
@@ -108,28 +113,36 @@ pub mod segment;
 
 mod cleaner;
 mod context;
+mod erasure;
 mod error;
+mod export;
+mod index_rebuild;
 mod journal;
 mod log;
 mod log_dir;
 mod pacing;
+mod repair;
+mod rewrite;
 
-pub use cleaner::{Cleaned, Cleaner, CleanerSettings, CompactionRules, UnreadableBatches};
+pub use cleaner::{Cleaned, Cleaner, CleanerSettings, UnreadableBatches};
 pub use context::{ErasedTopic, ReadCheck, overhead_bytes};
+pub use erasure::{ErasureError, erase_in_logs};
 pub use error::{LostOffsets, LostRecords, StorageError};
+pub use export::{Export, ExportError, Exported};
 pub use files::producer_snapshot::ProducerEntry;
 pub use files::transaction_index::AbortedTransaction;
 pub use files::{TopicIdPartition, TopicPartition};
 pub use journal::{Journal, Lsn};
 pub use log::{
-    AcceptedLoss, AppendError, AppendInfo, Appended, Applied, DECOMPRESSED_BYTES_MAX, DeletionError, DeletionRefusal,
-    ErasureError, Export, ExportError, Exported, LeadershipError, Log, LogConfig, LogCounts, LogSlice, NextMessage,
-    OffsetSpec, PendingAppend, ReadError, ReadLimit, ReadRequest, Repair, RepairResponse, RetentionRules, Scan,
-    SegmentPart, SliceData, TailBytes, TimestampOffset, Watch, timestamp_at,
+    AppendError, AppendInfo, Appended, CompactionRules, DECOMPRESSED_BYTES_MAX, DeletionError, DeletionRefusal,
+    LeadershipError, Log, LogConfig, LogCounts, LogSegments, LogSlice, NextMessage, OffsetSpec, PendingAppend,
+    ReadError, ReadLimit, ReadRequest, RetentionRules, SegmentPart, SliceData, TailBytes, TimestampOffset, Watch,
+    timestamp_at,
 };
 pub use log_dir::{
     FullTruncation, History, LOCK_FILE, LogDir, LogDirOptions, LogDirUsage, RecoveryReport, lock, recover,
 };
 pub use pacing::Throttle;
 pub use producers::Origin;
+pub use repair::{AcceptedLoss, Applied, Repair, RepairResponse, Scan};
 pub use segment::{BatchChecker, Pages};

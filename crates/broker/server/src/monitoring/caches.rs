@@ -90,7 +90,7 @@ fn partitions(broker: &Broker) -> Vec<PartitionView> {
     let mut all = broker.partitions.served.all();
     all.retain(|partition| partition.leads || partition.log.has_consumers());
     all.sort_by_cached_key(|partition| (Arc::clone(&partition.log.id().topic), partition.log.id().partition));
-    let segments: Vec<Vec<(i64, u64)>> = all.iter().map(|partition| partition.log.segment_sizes()).collect();
+    let segments: Vec<Vec<(i64, u64)>> = all.iter().map(|partition| partition.log.segments().sizes()).collect();
     let mut files = Vec::new();
     let mut ranges = Vec::with_capacity(all.len());
     for (partition, segments) in all.iter().zip(&segments) {

@@ -17,7 +17,7 @@ use metadata::Image;
 use protocol::Uuid;
 use protocol::messages::{ConfirmErasureRequest, ErasureEntry, ErasureRecord};
 use protocol::records::{ALL_KEYS, ErasedRecords};
-use storage::{ErasedTopic, ErasureError};
+use storage::{ErasedTopic, ErasureError, erase_in_logs};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
@@ -251,7 +251,7 @@ fn erase(
     let (topic, topic_id) = (&requests[0].topic_name, requests[0].topic_id);
     let erased = records_of(topic_id, entries_of(requests));
     let obstacles =
-        BTreeMap::from_iter(directories.online().flat_map(|it| it.dir.erase_in_logs(topic, topic_id, &erased)));
+        BTreeMap::from_iter(directories.online().flat_map(|it| erase_in_logs(&it.dir, topic, topic_id, &erased)));
     if let Some(hidden) = hidden.filter(|_| obstacles.is_empty()) {
         hidden.note_removed();
     }

@@ -2,30 +2,7 @@
 
 use std::cmp::Ordering;
 
-/// The compaction settings of a topic.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct CompactionRules {
-    /// `delete.retention.ms`: how long tombstones and markers are kept at least, in milliseconds.
-    pub delete_retention_ms: i64,
-    /// `min.cleanable.dirty.ratio`: the smallest ratio of dirty bytes at which a log is cleaned.
-    pub min_cleanable_dirty_ratio: f64,
-    /// `min.compaction.lag.ms`: how long a record stays uncompacted at least.
-    pub min_compaction_lag_ms: i64,
-    /// `max.compaction.lag.ms`: how long a record can wait for compaction.
-    pub max_compaction_lag_ms: i64,
-}
-
-impl Default for CompactionRules {
-    /// Returns Kafka's defaults.
-    fn default() -> CompactionRules {
-        CompactionRules {
-            delete_retention_ms: 24 * 60 * 60 * 1000,
-            min_cleanable_dirty_ratio: 0.5,
-            min_compaction_lag_ms: 0,
-            max_compaction_lag_ms: i64::MAX,
-        }
-    }
-}
+use crate::log::CompactionRules;
 
 /// An inactive segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

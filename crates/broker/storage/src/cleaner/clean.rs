@@ -11,17 +11,18 @@ use protocol::records::{BatchError, BatchHeader, RecordRefs, open_batch, read_en
 
 use super::CleanerSettings;
 use super::choice::DirtyPart;
-use super::error::CleanError;
 use super::filter::{CleaningRound, Filter, Outcome};
 use super::grouping::{GroupLimits, Member, group};
-use super::input::{OnProgress, ReadBatch, SegmentReader};
+use super::input::{ReadBatch, SegmentReader};
 use super::offset_map::OffsetMap;
-use super::output::Output;
 use super::transactions::CleanedTransactions;
 use crate::error::StorageError;
 use crate::files::{TopicIdPartition, names};
-use crate::log::{DECOMPRESSED_BYTES_MAX, Inactive, Log, Scan};
+use crate::index_rebuild::IndexRebuild;
+use crate::log::{DECOMPRESSED_BYTES_MAX, Inactive, Log, Replacement};
 use crate::log_dir::LogDir;
+use crate::repair::Scan;
+use crate::rewrite::{OnProgress, Output, RewriteError, SegmentRewrite};
 use crate::segment::{Segment, SegmentError, remedy};
 
 /// The result of a cleaning.
@@ -73,8 +74,7 @@ pub(super) struct Cleaning<'a> {
     pub(super) dir: &'a LogDir,
     pub(super) log: &'a Arc<Log>,
     pub(super) dirty_part: DirtyPart,
-    /// Number of truncations of the log before its dirty part was determined.
-    pub(super) truncation_count: u64,
+    pub(super) rewrite: &'a SegmentRewrite<'a>,
     /// Whether the log had to keep its tombstones and markers after its dirty part was determined.
     pub(super) keeps_deletions: bool,
     pub(super) settings: &'a CleanerSettings,
@@ -99,21 +99,21 @@ type Skipped = BTreeSet<i64>;
 
 impl Cleaning<'_> {
     /// Cleans the log as far as the memory for keys allows. Keeps segments that cannot be read to their end.
-    pub(super) fn run(&self) -> Result<Cleaned, CleanError> {
+    pub(super) fn run(&self) -> Result<Cleaned, RewriteError> {
         self.prepare()?;
         let (mut skipped, mut unreadable) = (self.damaged()?, None);
         let mut suspects = BTreeSet::new();
         loop {
             match self.run_without(&skipped) {
-                Err(CleanError::Unreadable { segment, offset, source }) if suspects.insert(segment) => {
+                Err(RewriteError::Unreadable { segment, offset, source }) if suspects.insert(segment) => {
                     if self.confirm_damage(segment)? {
                         skipped.insert(segment);
                         UnreadableBatches::add(&mut unreadable, offset, &source);
                     }
-                    self.log.suspect(segment);
+                    self.log.segments().suspect(segment);
                 }
-                Err(error @ CleanError::IncompleteIndex(_)) => {
-                    self.log.distrust_indexes()?;
+                Err(error @ RewriteError::IncompleteIndex(_)) => {
+                    self.log.segments().distrust_indexes()?;
                     return Err(error);
                 }
                 done => {
@@ -125,13 +125,13 @@ impl Cleaning<'_> {
 
     /// Scans a segment. The cleaned offset passes a skipped segment, and only the removal of a corrupt range lowers it again. Without such a range, a later
     /// cleaning would remove the tombstones of that segment, and keep their values.
-    fn confirm_damage(&self, base_offset: i64) -> Result<bool, CleanError> {
-        let segment = self.log.segment_holding(base_offset).ok_or(CleanError::Canceled)?;
+    fn confirm_damage(&self, base_offset: i64) -> Result<bool, RewriteError> {
+        let segment = self.log.segments().holding(base_offset).ok_or(RewriteError::Canceled)?;
         let mut scan = Scan::new(self.log, Arc::clone(&segment));
         while let bytes @ 1.. = scan.step()? {
             (self.on_progress)(bytes as usize)?;
         }
-        let found = segment.findings().filter(|found| found.is_complete).ok_or(CleanError::Canceled)?;
+        let found = segment.findings().filter(|found| found.is_complete).ok_or(RewriteError::Canceled)?;
         if found.has_damaged_bytes() {
             segment.mark()?;
         }
@@ -139,17 +139,17 @@ impl Cleaning<'_> {
     }
 
     /// A new segment would turn the missing end of a file into a gap, and its other corrupt ranges would count as repaired.
-    fn damaged(&self) -> Result<Skipped, CleanError> {
-        let mut damaged = Skipped::from_iter(self.log.damaged_segments().map(|segment| segment.base_offset()));
-        for segment in self.log.segments_from(0) {
+    fn damaged(&self) -> Result<Skipped, RewriteError> {
+        let mut damaged = Skipped::from_iter(self.log.segments().damaged().map(|segment| segment.base_offset()));
+        for segment in self.log.segments().all() {
             if damaged.contains(&segment.base_offset()) {
                 segment.mark()?;
             } else if segment.awaits_check() {
                 // If its corrupt range has vanished, the check must first lower the cleaned offset.
                 damaged.insert(segment.base_offset());
-                self.log.suspect(segment.base_offset());
+                self.log.segments().suspect(segment.base_offset());
             }
-            match self.log.check_continues(&segment) {
+            match self.log.segments().check_continues(&segment) {
                 Err(SegmentError::Corrupt { .. }) => _ = damaged.insert(segment.base_offset()),
                 checked => checked?,
             }
@@ -158,32 +158,33 @@ impl Cleaning<'_> {
     }
 
     /// Stores the offsets that a start needs after this cleaning, and verifies the transaction indexes.
-    fn prepare(&self) -> Result<(), CleanError> {
+    fn prepare(&self) -> Result<(), RewriteError> {
         // A repair has lowered the cleaned offset since the dirty part was determined.
         let cleaned_end = self.dir.cleaned_offset(self.log).unwrap_or(i64::MAX).max(self.log.local_log_start_offset());
         if cleaned_end < self.dirty_part.first_dirty_offset {
-            return Err(CleanError::Canceled);
+            return Err(RewriteError::Canceled);
         }
         // After a crash, `Log::truncation_loses_keys` must know that the records of this cleaning were committed.
         self.dir.store_high_watermarks()?;
         self.log.persist_recovery_point()?;
         let on_progress = |bytes| (self.on_progress)(bytes).is_ok();
-        for segment in self.log.segments_from(0) {
-            if !on_progress(0) || !self.log.verify_transaction_index(&segment, &on_progress)? {
-                return Err(CleanError::Canceled);
+        let rebuild = IndexRebuild { log: self.log, on_progress: &on_progress };
+        for segment in self.log.segments().all() {
+            if !on_progress(0) || !rebuild.verify(&segment)? {
+                return Err(RewriteError::Canceled);
             }
         }
         Ok(())
     }
 
-    fn run_without(&self, skipped: &Skipped) -> Result<Cleaned, CleanError> {
-        let mut segments = self.log.inactive_segments();
+    fn run_without(&self, skipped: &Skipped) -> Result<Cleaned, RewriteError> {
+        let mut segments = self.log.segments().inactive();
         segments.retain(|(_, end_offset)| *end_offset <= self.dirty_part.first_uncleanable_offset);
         let mut reader = SegmentReader::new(self.settings.read_bytes());
         let map = self.map(&segments, skipped, &mut reader)?;
         let end_offset = map.latest_offset() + 1;
         segments.retain(|(segment, _)| segment.base_offset() < end_offset);
-        let rewritten = self.rewrite(&segments, skipped, &map, end_offset, &mut reader)?;
+        let rewritten = self.rewrite_groups(&segments, skipped, &map, end_offset, &mut reader)?;
         Ok(Cleaned {
             log: self.log.id().clone(),
             first_dirty_offset: self.dirty_part.first_dirty_offset,
@@ -203,7 +204,7 @@ impl Cleaning<'_> {
         segments: &[Inactive],
         skipped: &Skipped,
         reader: &mut SegmentReader,
-    ) -> Result<OffsetMap, CleanError> {
+    ) -> Result<OffsetMap, RewriteError> {
         let DirtyPart { first_dirty_offset, first_uncleanable_offset, .. } = self.dirty_part;
         let offsets = usize::try_from(first_uncleanable_offset - first_dirty_offset).unwrap_or(0);
         let (bytes_max, load_factor) = (self.settings.map_bytes(), self.settings.load_factor);
@@ -227,7 +228,7 @@ impl Cleaning<'_> {
         map: &mut OffsetMap,
         transactions: &mut CleanedTransactions,
         reader: &mut SegmentReader,
-    ) -> Result<bool, CleanError> {
+    ) -> Result<bool, RewriteError> {
         let from = self.dirty_part.first_dirty_offset;
         let mut is_full = false;
         let mut on_batch = |ReadBatch { header, bytes }: ReadBatch<'_>| {
@@ -237,7 +238,7 @@ impl Cleaning<'_> {
                 is_full = !note_keys(map, &header, bytes, from).unwrap_or(true);
             }
             if transactions.is_contradicted() {
-                return Err(CleanError::IncompleteIndex(header.base_offset));
+                return Err(RewriteError::IncompleteIndex(header.base_offset));
             }
             if !is_full {
                 map.note_offset(header.last_offset());
@@ -257,14 +258,14 @@ impl Cleaning<'_> {
         aborted.map(CleanedTransactions::new)
     }
 
-    fn rewrite(
+    fn rewrite_groups(
         &self,
         segments: &[Inactive],
         skipped: &Skipped,
         map: &OffsetMap,
         end_offset: i64,
         reader: &mut SegmentReader,
-    ) -> Result<Rewritten, CleanError> {
+    ) -> Result<Rewritten, RewriteError> {
         let (producers, epochs) = (self.log.last_records(), self.log.epochs());
         let round = CleaningRound {
             now_ms: self.now_ms,
@@ -272,7 +273,7 @@ impl Cleaning<'_> {
             end_offset,
             keeps_deletions: self.keeps_deletions,
         };
-        self.log.remove_snapshots_with_transactions(end_offset)?;
+        self.log.segments().remove_snapshots_with_transactions(end_offset)?;
         let mut filter = Filter::new(map, &producers, &epochs, self.transactions(i64::MIN)?, round);
         let mut rewritten = Rewritten::default();
         let is_skipped = |(segment, _): &Inactive| skipped.contains(&segment.base_offset());
@@ -284,16 +285,17 @@ impl Cleaning<'_> {
                 let (base_offset, unreadable) = (segments[group.start].0.base_offset(), rewritten.unreadable.clone());
                 self.rewrite_group(&segments[group], &mut filter, reader, &mut rewritten)?;
                 if rewritten.unreadable != unreadable {
-                    self.log.suspect(base_offset);
+                    self.log.segments().suspect(base_offset);
                 }
             }
         }
         Ok(rewritten)
     }
 
-    fn groups(&self, segments: &[Inactive]) -> Result<Vec<Range<usize>>, CleanError> {
+    fn groups(&self, segments: &[Inactive]) -> Result<Vec<Range<usize>>, RewriteError> {
         let dir = self.log.dir();
-        let entries = self.log.partition_dir().disk.list(dir).map_err(|source| StorageError::io(dir, source))?;
+        let entries =
+            self.log.segments().partition_dir().disk.list(dir).map_err(|source| StorageError::io(dir, source))?;
         let lens: HashMap<&str, u64> = entries.iter().map(|entry| (entry.name.as_str(), entry.len)).collect();
         let index_len =
             |base_offset, suffix| lens.get(names::of_offset(base_offset, suffix).as_str()).copied().unwrap_or_default();
@@ -317,27 +319,27 @@ impl Cleaning<'_> {
         filter: &mut Filter<'_>,
         reader: &mut SegmentReader,
         rewritten: &mut Rewritten,
-    ) -> Result<(), CleanError> {
+    ) -> Result<(), RewriteError> {
         let [(first, _), ..] = group else { return Ok(()) };
-        let interval = self.log.config().index_interval_bytes;
-        let mut output = Output::create(self.log.partition_dir(), first.base_offset(), interval)?;
-        let before: u64 = group.iter().map(|(segment, _)| segment.size()).sum();
-        let copied = self.copy_all(group, filter, &mut output, reader, &mut rewritten.unreadable);
-        let is_same = match copied.and_then(|is_same| output.finish().map(|()| is_same)) {
-            Ok(is_same) => is_same,
-            Err(error) => {
-                output.into_segment().remove_files();
-                return Err(error);
+        let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
+        let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
+        let mut bytes_before = 0;
+        let (cleaned, is_same) = self.rewrite.write(first.base_offset(), |output| {
+            bytes_before = originals.iter().map(|original| original.size()).sum();
+            let is_same = self.copy_all(group, filter, output, reader, &mut rewritten.unreadable)?;
+            output.finish()?;
+            if !is_same {
+                self.check_replaceable(&originals)?;
             }
-        };
-        let cleaned = output.into_segment();
-        rewritten.bytes_before += before;
+            Ok(is_same)
+        })?;
+        rewritten.bytes_before += bytes_before;
         if is_same {
             cleaned.remove_files();
-            rewritten.bytes_after += before;
+            rewritten.bytes_after += bytes_before;
             return Ok(());
         }
-        self.replace(group, &cleaned)?;
+        self.rewrite.commit(&cleaned, &Replacement::Compacted { originals: &originals, end_offset })?;
         rewritten.bytes_after += cleaned.size();
         Ok(())
     }
@@ -350,7 +352,7 @@ impl Cleaning<'_> {
         output: &mut Output,
         reader: &mut SegmentReader,
         unreadable: &mut Option<UnreadableBatches>,
-    ) -> Result<bool, CleanError> {
+    ) -> Result<bool, RewriteError> {
         let mut is_same = group.len() == 1;
         for (segment, _) in group {
             is_same &= self.copy(segment, filter, output, reader, unreadable)?;
@@ -366,7 +368,7 @@ impl Cleaning<'_> {
         output: &mut Output,
         reader: &mut SegmentReader,
         unreadable: &mut Option<UnreadableBatches>,
-    ) -> Result<bool, CleanError> {
+    ) -> Result<bool, RewriteError> {
         let mut is_same = true;
         reader.read(segment, 0, self.on_progress, &mut |ReadBatch { header, bytes }| {
             let (outcome, index_entry) = filter.filter(&header, bytes).unwrap_or_else(|fault| {
@@ -374,7 +376,7 @@ impl Cleaning<'_> {
                 (Outcome::Unchanged, filter.pass_damaged(&header))
             });
             if filter.is_contradicted() {
-                return Err(CleanError::IncompleteIndex(header.base_offset));
+                return Err(RewriteError::IncompleteIndex(header.base_offset));
             }
             is_same &= outcome == Outcome::Unchanged;
             match outcome {
@@ -385,36 +387,28 @@ impl Cleaning<'_> {
                 }
                 Outcome::Removed => {}
             }
-            index_entry.into_iter().for_each(|entry| output.push_aborted(entry));
+            if let Some(entry) = index_entry {
+                output.push_aborted(entry);
+            }
             Ok(true)
         })?;
         Ok(is_same)
     }
 
-    fn replace(&self, group: &[Inactive], cleaned: &Segment) -> Result<(), CleanError> {
-        let originals: Vec<Arc<Segment>> = group.iter().map(|(segment, _)| segment.clone()).collect();
-        let end_offset = group.last().map_or(0, |(_, end_offset)| *end_offset);
-        let are_whole = originals.iter().all(|original| self.log.corrupt_ranges_of(original).is_empty());
+    /// Cancels the cleaning if it has relied on facts that no longer hold.
+    fn check_replaceable(&self, originals: &[Arc<Segment>]) -> Result<(), RewriteError> {
+        let are_whole = originals.iter().all(|original| self.log.segments().corrupt_ranges_of(original).is_empty());
         // A copy that has begun meanwhile can have a value that this cleaning removes together with its tombstone.
         let has_new_copy = !self.keeps_deletions && self.log.keeps_deletions();
-        let replaced = match are_whole && !has_new_copy {
-            true => self.log.replace_segments(&originals, cleaned, end_offset, self.truncation_count),
-            false => Err(CleanError::Canceled),
-        };
-        if let Err(error) = &replaced
-            && !matches!(error, CleanError::Replace(_))
-        {
-            cleaned.remove_files();
-        }
-        replaced
+        if are_whole && !has_new_copy { Ok(()) } else { Err(RewriteError::Canceled) }
     }
 }
 
 /// Returns the position of the first batch that ends at or after an offset.
-fn locate(segment: &Segment, offset: i64) -> Result<Option<u64>, CleanError> {
+fn locate(segment: &Segment, offset: i64) -> Result<Option<u64>, RewriteError> {
     match segment.locate(offset, segment.size()) {
         Err(SegmentError::Corrupt { source, .. }) => {
-            Err(CleanError::Unreadable { segment: segment.base_offset(), offset, source })
+            Err(RewriteError::Unreadable { segment: segment.base_offset(), offset, source })
         }
         located => Ok(located?.map(|located| located.position)),
     }

@@ -13,6 +13,7 @@ use crate::files::leader_epochs::EpochStart;
 use crate::files::transaction_index::AbortedTransaction;
 use crate::log::DECOMPRESSED_BYTES_MAX;
 use crate::producers::LastRecord;
+use crate::segment::is_placeholder;
 
 /// Parameters of one cleaning.
 #[derive(Clone, Copy, Debug)]
@@ -205,11 +206,6 @@ impl<'a> Filter<'a> {
         let expired = || !self.transactions.has_unreadable() && self.round.has_expired(header);
         (record.value.is_some() || !expired()) && self.map.get(key).is_none_or(|last| offset >= last)
     }
-}
-
-/// Returns whether a batch has only its offsets and its leader epoch left. It can have belonged to any producer.
-pub(crate) fn is_placeholder(header: &BatchHeader) -> bool {
-    header.records_count == 0 && !header.has_producer_id()
 }
 
 /// Keeps the place of a batch, because a copy of the log learns the leader epochs only from its batches. Drops the producer,

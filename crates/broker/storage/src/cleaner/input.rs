@@ -6,16 +6,13 @@ use std::sync::Arc;
 use host::File;
 use protocol::records::{BatchError, BatchHeader, HEADER_BYTES, verify};
 
-use super::error::CleanError;
 use crate::error::StorageError;
 use crate::files::names;
+use crate::rewrite::{OnProgress, RewriteError};
 use crate::segment::{Segment, check_within};
 
 /// Smallest size of a read.
 const READ_BYTES_MIN: usize = 64 * 1024;
-
-/// Called with the number of bytes after each read. Can pause, or cancel the cleaning with an error.
-pub(super) type OnProgress<'a> = &'a dyn Fn(usize) -> Result<(), CleanError>;
 
 /// A batch of a segment.
 pub(super) struct ReadBatch<'a> {
@@ -24,7 +21,7 @@ pub(super) struct ReadBatch<'a> {
 }
 
 /// Called with each batch. Returns `false` to stop.
-pub(super) type OnBatch<'a> = &'a mut dyn FnMut(ReadBatch<'_>) -> Result<bool, CleanError>;
+pub(super) type OnBatch<'a> = &'a mut dyn FnMut(ReadBatch<'_>) -> Result<bool, RewriteError>;
 
 /// Reads segments with a shared buffer.
 pub(super) struct SegmentReader {
@@ -53,14 +50,14 @@ impl SegmentReader {
     /// Reads and verifies the batches of a segment from `position` on, which must be the start of a batch. Closes the file afterwards.
     ///
     /// # Errors
-    /// [`CleanError::Unreadable`] at a damaged batch.
+    /// [`RewriteError::Unreadable`] at a damaged batch.
     pub(super) fn read(
         &mut self,
         segment: &Segment,
         position: u64,
         on_progress: OnProgress<'_>,
         on_batch: OnBatch<'_>,
-    ) -> Result<(), CleanError> {
+    ) -> Result<(), RewriteError> {
         let read = self.read_open(segment, position, on_progress, on_batch);
         segment.release_file();
         read
@@ -72,13 +69,13 @@ impl SegmentReader {
         position: u64,
         on_progress: OnProgress<'_>,
         on_batch: OnBatch<'_>,
-    ) -> Result<(), CleanError> {
+    ) -> Result<(), RewriteError> {
         let file = segment.log_file()?;
         let mut window = Window::new(&mut self.buffer, file, position, segment.size());
         let (mut position, mut offset) = (position, segment.base_offset());
         let io = |source| StorageError::io(&segment.path(names::LOG), source);
         loop {
-            let unreadable = |source| CleanError::Unreadable { segment: segment.base_offset(), offset, source };
+            let unreadable = |source| RewriteError::Unreadable { segment: segment.base_offset(), offset, source };
             window.fill_and_report(HEADER_BYTES, on_progress, io)?;
             if window.bytes().is_empty() {
                 return Ok(());
@@ -120,7 +117,7 @@ fn check_offsets(
     header: &BatchHeader,
     offset: i64,
     next_position: u64,
-) -> Result<Result<(), BatchError>, CleanError> {
+) -> Result<Result<(), BatchError>, RewriteError> {
     let next_offset = if next_position == segment.size() {
         segment.next_offset()
     } else {
@@ -152,7 +149,7 @@ impl<'a> Window<'a> {
         wanted: usize,
         on_progress: OnProgress<'_>,
         failed: impl Fn(io::Error) -> StorageError,
-    ) -> Result<(), CleanError> {
+    ) -> Result<(), RewriteError> {
         match self.fill(wanted).map_err(failed)? {
             0 => Ok(()),
             read => on_progress(read),

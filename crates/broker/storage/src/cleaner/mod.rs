@@ -5,26 +5,20 @@
 //!
 //! Appends and readers never wait for compaction. It only changes inactive segments below the recovery point, which the journal and the
 //! tail no longer need. Replaced files are removed after a delay, so that readers can finish.
+//!
+//! Each cleaning is one [`SegmentRewrite`](crate::rewrite::SegmentRewrite), with a commit for each group of segments.
 
 mod choice;
 mod clean;
-mod error;
+mod facts;
 mod filter;
 mod grouping;
 mod input;
 mod offset_map;
-mod output;
-mod replace;
 mod settings;
 mod threads;
 mod transactions;
 
-pub use choice::CompactionRules;
-pub(crate) use choice::{InactiveSegment, LogFacts};
 pub use clean::{Cleaned, UnreadableBatches};
-pub(crate) use error::CleanError;
-pub(crate) use filter::is_placeholder;
-pub(crate) use output::Output;
-pub(crate) use replace::{deleted_files, finish_replacement, replace_files};
 pub use settings::CleanerSettings;
 pub use threads::Cleaner;

@@ -7,15 +7,15 @@ use std::time::Duration;
 use host::threads::{self, Condvar, JoinHandle, Mutex};
 use host::{HashMap, HashSet, Host};
 
-use super::choice::{DirtyPart, filthiest};
+use super::choice::{DirtyPart, LogFacts, filthiest};
 use super::clean::Cleaning;
-use super::error::CleanError;
 use super::{Cleaned, CleanerSettings, UnreadableBatches};
 use crate::error::StorageError;
 use crate::files::TopicIdPartition;
-use crate::log::Log;
+use crate::log::{Log, LogVersion, RewriteState};
 use crate::log_dir::LogDir;
 use crate::pacing::Throttle;
+use crate::rewrite::{RewriteError, SegmentRewrite};
 
 /// Returns the current settings. Called before each cleaning.
 type Settings = Box<dyn Fn() -> CleanerSettings + Send + Sync>;
@@ -35,8 +35,8 @@ pub struct Cleaner {
 struct State {
     /// Logs that a thread is cleaning.
     in_progress: HashSet<TopicIdPartition>,
-    /// Logs that cannot be cleaned before a repair or the next start, with their [revisions](Log::revision).
-    uncleanable: HashMap<TopicIdPartition, u64>,
+    /// Logs that cannot be cleaned before a repair or the next start, with their versions at the failure.
+    uncleanable: HashMap<TopicIdPartition, LogVersion>,
     /// Logs whose last cleaning failed.
     failing: HashSet<TopicIdPartition>,
     /// Unreadable batches that were already reported.
@@ -48,7 +48,7 @@ struct State {
 struct Chosen<'a> {
     log: Arc<Log>,
     dirty_part: DirtyPart,
-    truncation_count: u64,
+    version: LogVersion,
     dir: &'a LogDir,
 }
 
@@ -101,7 +101,8 @@ impl Cleaner {
     /// retries the log later, unless another attempt would fail too. Blocks on disk I/O.
     pub fn clean_filthiest(&self) -> Option<Cleaned> {
         let chosen = self.choose()?;
-        let result = chosen.log.rewriting(|| self.clean(&chosen));
+        let result =
+            SegmentRewrite::run(chosen.dir, &chosen.log, chosen.version, |rewrite| self.clean(&chosen, rewrite));
         self.state.lock().in_progress.remove(chosen.log.id());
         match result {
             Ok(cleaned) => {
@@ -136,31 +137,37 @@ impl Cleaner {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
         let is_free = |log: &Log| {
-            !state.in_progress.contains(log.id()) && state.uncleanable.get(log.id()) != Some(&log.revision())
+            if !log.segments().rewrite_slot().is(RewriteState::Idle) || state.in_progress.contains(log.id()) {
+                return false;
+            }
+            let version = log.segments().version();
+            state.uncleanable.get(log.id()).is_none_or(|failed| version.have_batches_changed_since(*failed))
         };
         let logs = self.dirs.iter().flat_map(|dir| {
-            let cleanable = |log: &Arc<Log>| log.is_cleanable() && !log.is_rewriting() && is_free(log);
+            let cleanable = |log: &Arc<Log>| log.is_cleanable() && is_free(log);
             let is_online = dir.failure().is_none();
             let logs = if is_online { dir.logs() } else { Vec::new() };
             logs.into_iter().filter(cleanable).map(move |log| (dir, log))
         });
         let dirty_part = logs.filter_map(|(dir, log)| {
-            let truncation_count = log.truncation_count();
-            log.check_not_truncated(truncation_count).ok()?;
-            let facts = log.compaction_facts(dir.cleaned_offset(&log));
+            let version = log.segments().version();
+            if log.segments().is_truncated_since(version) {
+                return None;
+            }
+            let facts = LogFacts::of(&log, dir.cleaned_offset(&log));
             let unreadable = |error: &StorageError| {
                 tracing::warn!(log = %log.id(), %error, "the cleaner cannot determine whether the log needs cleaning");
                 log.handle_disk_error(error);
             };
             let dirty_part = facts.inspect_err(unreadable).ok()?.dirty_part(now_ms);
-            Some(((dir, log, truncation_count), dirty_part))
+            Some(((dir, log, version), dirty_part))
         });
-        let ((dir, log, truncation_count), dirty_part) = filthiest(dirty_part)?;
+        let ((dir, log, version), dirty_part) = filthiest(dirty_part)?;
         state.in_progress.insert(log.id().clone());
-        Some(Chosen { log, dirty_part, truncation_count, dir })
+        Some(Chosen { log, dirty_part, version, dir })
     }
 
-    fn clean(&self, chosen: &Chosen<'_>) -> Result<Cleaned, CleanError> {
+    fn clean(&self, chosen: &Chosen<'_>, rewrite: &SegmentRewrite<'_>) -> Result<Cleaned, RewriteError> {
         let settings = (self.settings)();
         let started = self.host.clock.monotonic();
         let mut secret = [0; 16];
@@ -170,7 +177,7 @@ impl Cleaner {
             dir: chosen.dir,
             log: &chosen.log,
             dirty_part: chosen.dirty_part,
-            truncation_count: chosen.truncation_count,
+            rewrite,
             keeps_deletions: chosen.log.keeps_deletions(),
             settings: &settings,
             now_ms: self.host.clock.now_ms(),
@@ -178,33 +185,36 @@ impl Cleaner {
             on_progress: &on_progress,
         };
         let mut cleaned = cleaning.run()?;
-        chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.truncation_count)?;
+        let is_stored = chosen.dir.set_cleaned_offset(&chosen.log, cleaned.end_offset, chosen.version)?;
+        if !is_stored {
+            return Err(RewriteError::Canceled);
+        }
         cleaned.took = self.host.clock.monotonic().saturating_sub(started);
         Ok(cleaned)
     }
 
     /// Waits for the rate limit. Returns an error if the cleaning is no longer wanted.
-    fn throttle_or_cancel(&self, log: &Log, bytes: usize, settings: &CleanerSettings) -> Result<(), CleanError> {
+    fn throttle_or_cancel(&self, log: &Log, bytes: usize, settings: &CleanerSettings) -> Result<(), RewriteError> {
         let now = self.host.clock.monotonic();
         let wait = self.throttle.lock().note(now, bytes, settings.bytes_per_second);
         if wait > Duration::ZERO {
             self.wait(wait);
         }
         let wanted = log.is_cleanable() && !self.is_stopping();
-        if wanted { Ok(()) } else { Err(CleanError::Canceled) }
+        if wanted { Ok(()) } else { Err(RewriteError::Canceled) }
     }
 
     /// Logs a failure, but only once. Takes the log directory offline if its disk has failed.
-    fn note_failure(&self, log: &Log, error: &CleanError) {
+    fn note_failure(&self, log: &Log, error: &RewriteError) {
         let id = log.id();
-        if let CleanError::Storage(error) | CleanError::Replace(error) = error {
+        if let RewriteError::Storage(error) | RewriteError::Interrupted(error) = error {
             log.handle_disk_error(error);
         }
         let mut state = self.state.lock();
         match error {
-            CleanError::Canceled => tracing::debug!(log = %id, "the cleaning was canceled"),
+            RewriteError::Canceled => tracing::debug!(log = %id, "the cleaning was canceled"),
             error if error.is_lasting() => {
-                state.uncleanable.insert(id.clone(), log.revision());
+                state.uncleanable.insert(id.clone(), log.segments().version());
                 tracing::error!(log = %id, %error, "the cleaner skips this log until a repair or the next start, so it keeps growing");
             }
             error => {

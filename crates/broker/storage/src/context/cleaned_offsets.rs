@@ -11,8 +11,8 @@ pub(super) type CleanedOffsets = HashMap<TopicIdPartition, i64>;
 
 impl<L: Member> Context<L> {
     /// Returns the end of the cleaned part of a log, exclusive.
-    pub(crate) fn cleaned_offset(&self, log: &L) -> Option<i64> {
-        self.cleaned_offsets.lock().get(log.id()).copied()
+    pub(crate) fn cleaned_offset(&self, log: &TopicIdPartition) -> Option<i64> {
+        self.cleaned_offsets.lock().get(log).copied()
     }
 
     /// Marks truncated or repaired offsets as dirty. Otherwise the cleaner could remove a tombstone, but keep older values of its key.

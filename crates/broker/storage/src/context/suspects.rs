@@ -6,8 +6,7 @@ use std::sync::Arc;
 use host::threads::Mutex;
 use protocol::records::BatchError;
 
-use super::Member;
-use crate::files::TopicPartition;
+use crate::files::{TopicIdPartition, TopicPartition};
 use crate::segment::{BatchChecker, Segment};
 
 /// The segments in which a reader has met damage, with their base offsets.
@@ -15,8 +14,8 @@ use crate::segment::{BatchChecker, Segment};
 pub(crate) struct Suspects(Arc<Mutex<BTreeSet<(TopicPartition, i64)>>>);
 
 impl Suspects {
-    pub(crate) fn add(&self, log: &impl Member, segment: &Segment) {
-        self.0.lock().insert((log.id().topic_partition(), segment.base_offset()));
+    pub(crate) fn add(&self, log: &TopicIdPartition, segment: &Segment) {
+        self.0.lock().insert((log.topic_partition(), segment.base_offset()));
     }
 
     /// Removes a suspect, and returns its partition and its base offset.
@@ -25,13 +24,13 @@ impl Suspects {
     }
 
     /// Returns a check that adds the segment if it fails.
-    pub(crate) fn watch(&self, log: &impl Member, segment: &Segment, checker: BatchChecker) -> Box<ReadCheck> {
-        let segment = (log.id().topic_partition(), segment.base_offset());
+    pub(crate) fn watch(&self, log: &TopicIdPartition, segment: &Segment, checker: BatchChecker) -> Box<ReadCheck> {
+        let segment = (log.topic_partition(), segment.base_offset());
         Box::new(ReadCheck { checker, suspects: self.clone(), segment })
     }
 }
 
-/// The [`BatchChecker`] for a range of a segment file. Damage makes the segment a [suspect](crate::LogDir::next_suspect).
+/// The [`BatchChecker`] for a range of a segment file. Damage makes the segment a [suspect](crate::Scan::next_suspect).
 #[derive(Clone)]
 pub struct ReadCheck {
     checker: BatchChecker,

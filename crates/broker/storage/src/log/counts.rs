@@ -55,19 +55,9 @@ impl Log {
         }
     }
 
-    /// Returns the number of segments.
-    pub fn segment_count(&self) -> usize {
-        self.segments.read().len()
-    }
-
-    /// Returns the base offsets and sizes of the segments, in order.
-    pub fn segment_sizes(&self) -> Vec<(i64, u64)> {
-        self.segments.read().iter().map(|segment| (segment.base_offset(), segment.size())).collect()
-    }
-
     /// Returns the size of the batches in memory. Iterates over all of them.
     pub fn tail_bytes(&self) -> TailBytes {
-        let (total, unwritten) = self.tail.read().bytes();
+        let (total, unwritten) = self.state.tail.read().bytes();
         TailBytes { total, unwritten }
     }
 }

@@ -28,6 +28,7 @@ impl Member for Log {
     }
 
     fn call_watchers(&self) {
-        Log::call_watchers(self);
+        self.state.backlog.announcement.set(false);
+        self.watchers.call();
     }
 }

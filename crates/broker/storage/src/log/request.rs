@@ -7,6 +7,7 @@ use host::File;
 use protocol::records::BatchHeader;
 
 use super::PendingAppend;
+use crate::context::ReadCheck;
 use crate::producers::Origin;
 use crate::segment::Pages;
 
@@ -117,7 +118,7 @@ pub enum SliceData {
         /// For reads that must not slow down producers.
         pages: Pages,
         /// All bytes of the range must pass this check before a reader gets the last one.
-        check: Box<crate::ReadCheck>,
+        check: Box<ReadCheck>,
     },
 }
 

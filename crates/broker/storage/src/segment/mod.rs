@@ -111,6 +111,11 @@ impl PartitionDir {
     }
 }
 
+/// Returns whether a batch has only its offsets and its leader epoch left. It can have belonged to any producer.
+pub(crate) fn is_placeholder(header: &BatchHeader) -> bool {
+    header.records_count == 0 && !header.has_producer_id()
+}
+
 /// Returns the text that follows the error of a stored batch.
 pub(crate) fn remedy(error: &BatchError) -> &'static str {
     let is_too_large = matches!(error, BatchError::TooLarge { .. });

@@ -52,7 +52,7 @@ const LOG_METRICS: [LogMetric; 4] = [
         Value::whole(log_start_offset(broker, log))
     }),
     ("kafka_log_log_logendoffset", "Offset after the last record", |_, log| Value::whole(log.log_end_offset())),
-    ("kafka_log_log_numlogsegments", "Segments", |_, log| Value::whole(log.segment_count())),
+    ("kafka_log_log_numlogsegments", "Segments", |_, log| Value::whole(log.segments().count())),
 ];
 
 /// Returns the metrics of topics, logs and replicas.

@@ -129,7 +129,7 @@ pub(crate) async fn answer(node: &Node, served: &ServedPartitions, request: Byte
     }
     let read = move || match (offset < 0).then(|| partition.log.corrupt_ranges().first().cloned()).flatten() {
         Some(range) => Ok(RepairResponse::DamagedBelow(range.start)),
-        None => partition.log.read_for_repair(offset),
+        None => RepairResponse::read(&partition.log, offset),
     };
     match tasks::spawn_blocking(read).await {
         Ok(Ok(RepairResponse::Batches(batches))) => response(BATCHES, &batches),

@@ -94,7 +94,7 @@ impl Attempt<'_> {
         let find = move || {
             // After a failure, the other replicas fill these corrupt ranges too.
             let _ = log.skip_tiered_corrupt_ranges();
-            (log.corrupt_ranges(), log.repairs())
+            (log.corrupt_ranges(), Repair::all(&log))
         };
         let Ok((corrupt_ranges, repairs)) = spawn_blocking(find).await else { return };
         let Finding { report, accepted, can_mix, .. } = &mut *self.finding;

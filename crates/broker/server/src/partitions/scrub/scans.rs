@@ -31,8 +31,8 @@ impl Scrubber {
             sleep_until(due).await;
             for log in dir.logs() {
                 let is_due = |scan: &Scan| hour_of(id_of(&log), scan.base_offset()) == hour % PERIOD_HOURS;
-                self.check(&log, log.scans().into_iter().filter(is_due).collect(), BACKGROUND_BYTES_PER_SECOND, drop)
-                    .await;
+                let due = Scan::all(&log).into_iter().filter(is_due).collect();
+                self.check(&log, due, BACKGROUND_BYTES_PER_SECOND, drop).await;
             }
         }
     }
@@ -40,7 +40,7 @@ impl Scrubber {
     async fn check_suspects(&self, dir: &Arc<LogDir>) {
         loop {
             sleep(POLL).await;
-            for scan in Vec::from_iter(std::iter::from_fn(|| dir.next_suspect())) {
+            for scan in Vec::from_iter(std::iter::from_fn(|| Scan::next_suspect(dir))) {
                 self.check(&Arc::clone(scan.log()), vec![scan], URGENT_BYTES_PER_SECOND, drop).await;
             }
         }
@@ -57,7 +57,7 @@ impl Scrubber {
                     Some(partition) => {
                         let checked =
                             |bytes| _ = requested.lock().entry(id).and_modify(|rest| *rest -= (*rest).min(bytes));
-                        self.check(&partition.log, partition.log.scans(), URGENT_BYTES_PER_SECOND, checked).await;
+                        self.check(&partition.log, Scan::all(&partition.log), URGENT_BYTES_PER_SECOND, checked).await;
                     }
                     None => {}
                 }

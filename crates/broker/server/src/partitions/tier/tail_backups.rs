@@ -10,7 +10,7 @@ use ::tier::seal;
 use ::tier::tail_backups::{self, DeletionSchedule, TAIL_BACKUP_BYTES, TailBackupName};
 use bytes::Bytes;
 use protocol::messages::TierTailBackup;
-use storage::{ExportError, Log};
+use storage::{Export, ExportError, Log};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 
@@ -165,7 +165,7 @@ fn fill(
     leader_epoch: i32,
 ) -> Result<(TailBackupName, Bytes), ExportError> {
     // Each read proves that the leadership still lasts, so the epochs come first.
-    let (epochs, mut export) = (tier_epochs(&log.epochs()), log.export(offsets.clone(), leader_epoch));
+    let (epochs, mut export) = (tier_epochs(&log.epochs()), Export::new(log, offsets.clone(), leader_epoch));
     let mut batches = Vec::new();
     while batches.len() < TAIL_BACKUP_BYTES
         && let Some(run) = export.read()?

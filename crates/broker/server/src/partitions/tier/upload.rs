@@ -284,7 +284,7 @@ impl<'a> Copier<'a> {
         let name = self.next_name(pointer);
         let mut manifest = self.manifest(pointer).await?;
         let from = if substitute.is_some() { segment.end_offset } else { pointer.end };
-        let export = partition.log.export(from..segment.end_offset, partition.leader_epoch);
+        let export = Export::new(&partition.log, from..segment.end_offset, partition.leader_epoch);
         let (mut object, epochs) =
             self.store_object(export, substitute, ObjectBuilder::new(name.object(pointer.end))).await?;
         if object.max_timestamp < 0 {

@@ -16,7 +16,7 @@ use net::SimulatedNetwork;
 use quorum::{Formatting, VoterSet};
 use server::{Replacement, Server, ServerOptions};
 use sim::Process;
-use storage::Log;
+use storage::{Log, Scan};
 use tokio::sync::Notify;
 use tracing::info;
 
@@ -329,7 +329,7 @@ async fn scrub<T>(server: &Server, status: &Status) -> T {
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
         for log in server.logs().iter().filter(|_| status.scrubs.get()) {
-            log.scans().iter().for_each(|scan| log.suspect(scan.base_offset()));
+            Scan::all(&log).iter().for_each(|scan| log.segments().suspect(scan.base_offset()));
         }
     }
 }

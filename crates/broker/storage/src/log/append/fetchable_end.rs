@@ -9,15 +9,15 @@ impl Log {
     /// Sets whether followers can read the next appends before their flush. The caller must be able to end a
     /// [fenced epoch](Log::fenced_epoch), and a restart of the broker must end its epoch too.
     pub fn set_unflushed_fetchable(&self, is_fetchable: bool) {
-        self.status.set_unflushed_fetchable(is_fetchable);
+        self.state.status.set_unflushed_fetchable(is_fetchable);
     }
 
     /// Returns the last leader epoch in which this log has discarded fetchable records. It rejects all further appends of that epoch.
     pub fn fenced_epoch(&self) -> Option<i32> {
-        self.status.fenced_epoch()
+        self.state.status.fenced_epoch()
     }
 
-    pub(in crate::log) fn check_not_fenced(&self, leader_epoch: i32) -> Result<(), StorageError> {
+    pub(super) fn check_not_fenced(&self, leader_epoch: i32) -> Result<(), StorageError> {
         if self.fenced_epoch() == Some(leader_epoch) {
             return Err(StorageError::Failing("appends were lost, so the leader waits for a new leader epoch".into()));
         }
@@ -25,11 +25,11 @@ impl Log {
     }
 
     /// Lets the followers read an append at once, and returns whether they can. Without a flush, they would gain too little.
-    pub(in crate::log) fn make_fetchable(&self, writer: &Writer, end_offset: i64, config: &LogConfig) -> bool {
+    pub(super) fn make_fetchable(&self, writer: &Writer, end_offset: i64, config: &LogConfig) -> bool {
         let is_fetchable =
-            self.status.is_unflushed_fetchable() && self.offsets.has_replicas() && !config.ack_from_memory;
+            self.state.status.is_unflushed_fetchable() && self.state.offsets.has_replicas() && !config.ack_from_memory;
         if is_fetchable {
-            self.offsets.replace_fetchable_end(writer, end_offset);
+            self.state.offsets.replace_fetchable_end(writer, end_offset);
         }
         is_fetchable
     }
@@ -37,12 +37,12 @@ impl Log {
     /// Prepares the removal of all unacknowledged records. Fetchable records of an earlier epoch fence the current epoch too, because the
     /// leader may have counted a follower's copy of them.
     pub(in crate::log) fn reset_fetchable_end(&self, writer: &Writer) {
-        let loses_fetchable = self.offsets.replace_fetchable_end(writer, 0) > self.acknowledged_end();
+        let loses_fetchable = self.state.offsets.replace_fetchable_end(writer, 0) > self.acknowledged_end();
         if let Some(leader_epoch) = writer.leadership.led_epoch()
             && loses_fetchable
-            && self.offsets.has_replicas()
+            && self.state.offsets.has_replicas()
         {
-            self.status.fence_epoch(leader_epoch);
+            self.state.status.fence_epoch(leader_epoch);
         }
     }
 }

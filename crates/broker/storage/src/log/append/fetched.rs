@@ -31,19 +31,19 @@ impl Log {
     pub fn append_fetched(self: &Arc<Self>, records: Bytes, leader_epoch: i32) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
-        self.check_usable()?;
-        self.check_disk_space()?;
+        self.state.check_usable()?;
+        self.state.check_disk_space()?;
         let fetched = Fetched {
             is_empty: self.is_empty(),
             log_end_offset: self.log_end_offset(),
             leader_epoch,
-            bytes_max: self.context.journal.records_bytes_max(),
+            bytes_max: self.state.context.journal.records_bytes_max(),
         };
         let records = self.without_erased(records)?;
         let (size, batches) = fetched.check(&records)?;
-        self.check_fits_journal(size)?;
-        let now_ms = self.context.host.clock.now_ms();
-        Ok(self.append_final(&mut writer, records.slice(..size), &batches, &self.config.load(), now_ms)?)
+        self.state.check_fits_journal(size)?;
+        let now_ms = self.state.context.host.clock.now_ms();
+        Ok(self.append_final(&mut writer, records.slice(..size), &batches, &self.state.config.load(), now_ms)?)
     }
 
     /// Returns whether the log has no batches, not even below the log start offset.

@@ -87,13 +87,13 @@ impl Log {
         if *frozen && !self.is_deleted() {
             return Err(AppendError::Frozen(records));
         }
-        let config = self.config.load();
+        let config = self.state.config.load();
         let checked = check(records, &info, &config, schemas)?;
-        self.check_fits_journal(checked.bytes.len())?;
+        self.state.check_fits_journal(checked.bytes.len())?;
         let mut writer = self.writer.lock();
         writer.leadership.check(Role::Leader, info.leader_epoch)?;
-        self.check_usable()?;
-        self.check_disk_space()?;
+        self.state.check_usable()?;
+        self.state.check_disk_space()?;
         self.check_not_fenced(info.leader_epoch)?;
         if offset.is_some_and(|offset| offset != self.log_end_offset()) {
             return Err(AppendError::OtherEnd);
@@ -111,21 +111,6 @@ impl Log {
             self.watchers.call();
         }
         Ok(appended)
-    }
-
-    pub(super) fn check_fits_journal(&self, size: usize) -> Result<(), AppendError> {
-        let journal = &self.context.journal;
-        let size_max = journal.records_bytes_max();
-        if size > size_max {
-            return Err(AppendError::LargerThanJournal { size, size_max });
-        }
-        Ok(())
-    }
-
-    /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains deletions and settings.
-    pub(super) fn check_disk_space(&self) -> Result<(), StorageError> {
-        let disk_full = self.context.journal.disk_full_error().filter(|_| !self.is_metadata_log());
-        disk_full.map_or(Ok(()), Err)
     }
 
     /// Returns the result for a duplicate batch, which may not be on disk yet. The batch's timestamp replaces the time of the append.
@@ -201,33 +186,21 @@ impl Log {
             let bytes = records.split_to(header.size_in_bytes());
             let batch = writer.tail_batch(end_offset, header, bytes, config, now_ms);
             end_offset = header.next_offset();
-            self.aborted.add(writer.producers.record(header, *marker));
-            self.note_epoch(header);
+            self.state.aborted.add(writer.producers.record(header, *marker));
+            self.state.note_epoch(header);
             batch
         };
         let batches = batches.iter().map(add).collect();
         // The last stable offset must stop at a new transaction before another thread can find its batch.
-        if writer.producers.first_unstable_offset().is_some() || self.offsets.has_unstable() {
+        if writer.producers.first_unstable_offset().is_some() || self.state.offsets.has_unstable() {
             self.update_last_stable_offset(writer);
         }
-        self.push(batches);
+        self.state.push(batches);
     }
 
-    /// Records the leader epoch of an appended batch.
-    fn note_epoch(&self, header: &BatchHeader) {
-        let epoch = header.partition_leader_epoch;
-        let is_known = self.epochs.read().latest().is_some_and(|latest| latest.epoch == epoch);
-        if !is_known {
-            self.epochs.write().assign(epoch, header.base_offset);
-        }
-    }
-
-    pub(super) fn push(&self, batches: Vec<TailBatch>) {
-        let mut tail = self.tail.write();
-        for batch in batches {
-            let arrival = self.context.budget.take(batch.cost());
-            tail.push(batch, arrival);
-        }
+    /// Returns when the appends that are changing the log at this moment have ended.
+    pub(crate) fn wait_for_appends(&self) {
+        drop(self.writer.lock());
     }
 }
 

@@ -25,12 +25,25 @@ pub struct PendingAppend {
 impl PendingAppend {
     /// Returns whether the records are acknowledged or lost, or `None` if that is not known yet.
     pub fn outcome(&self) -> Option<Result<(), StorageError>> {
-        self.log.outcome_of(self)
+        // Keep the lock while reading the end, so that no truncation can happen in between.
+        let truncations = self.log.state.offsets.truncations();
+        let later_count = self.log.segments.version_with(&truncations).log_truncations() - self.truncations;
+        if let Some(outcome) = truncations.outcome(later_count, self.end_offset) {
+            return Some(outcome);
+        }
+        // A segment writer can still write records that the journal has dropped. Read the end last, because both writers raise it first.
+        let is_dropped = self.log.state.status.is_broken() && !self.log.state.backlog.segment_write.get();
+        let is_lost = is_dropped || self.log.is_deleted() || self.log.state.context.has_stopped();
+        if self.end_offset <= self.log.acknowledged_end() {
+            return Some(Ok(()));
+        }
+        drop(truncations);
+        is_lost.then(|| Err(self.log.state.failure()))
     }
 
     /// Runs a callback with the [outcome](PendingAppend::outcome), possibly immediately. The callback must not block.
     pub fn when_acknowledged(&self, callback: Box<dyn FnOnce(Result<(), StorageError>) + Send>) {
-        self.log.context.announcer.add(self.clone(), callback);
+        self.log.state.context.announcer.add(self.clone(), callback);
     }
 
     /// Blocks until the outcome is known.
@@ -47,7 +60,7 @@ impl PendingAppend {
 
 impl fmt::Debug for PendingAppend {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "PendingAppend({} {})", self.log.id, self.end_offset)
+        write!(f, "PendingAppend({} {})", self.log.state.id, self.end_offset)
     }
 }
 
@@ -55,84 +68,51 @@ impl fmt::Debug for PendingAppend {
 /// between them.
 #[derive(Default)]
 pub(in crate::log) struct Truncations {
-    count: u64,
-    last: VecDeque<Truncation>,
+    last: VecDeque<PastTruncation>,
 }
 
-struct Truncation {
+struct PastTruncation {
     /// The end of the acknowledged records before the truncation.
     acknowledged_end: i64,
     error: StorageError,
 }
 
 impl Truncations {
-    /// Returns the outcome of an append if a truncation has followed it.
-    fn after(&self, pending: &PendingAppend) -> Option<Result<(), StorageError>> {
-        let back = self.count.checked_sub(pending.truncations).filter(|back| *back > 0)?;
+    /// Returns the outcome of an append up to `end_offset` that `later_count` truncations have followed, if any have.
+    fn outcome(&self, later_count: u64, end_offset: i64) -> Option<Result<(), StorageError>> {
+        if later_count == 0 {
+            return None;
+        }
 
-        let at = usize::try_from(back).ok().and_then(|back| self.last.len().checked_sub(back));
+        let at = usize::try_from(later_count).ok().and_then(|back| self.last.len().checked_sub(back));
         let truncation = at.and_then(|at| self.last.get(at));
         Some(match truncation {
-            Some(truncation) if pending.end_offset <= truncation.acknowledged_end => Ok(()),
+            Some(truncation) if end_offset <= truncation.acknowledged_end => Ok(()),
             Some(truncation) => Err(truncation.error.clone()),
             None => Err(StorageError::Failing("appends were lost".into())),
         })
     }
 
-    fn add(&mut self, truncation: Truncation) {
+    fn add(&mut self, truncation: PastTruncation) {
         if self.last.len() == TRUNCATIONS_MAX {
             self.last.pop_front();
         }
         self.last.push_back(truncation);
-        self.count += 1;
     }
 }
 
 impl Log {
     /// Returns a pending append for all records up to the end of the log. The caller holds `writer`, or no appends can run.
     pub(in crate::log) fn pending_to_end(self: &Arc<Self>) -> PendingAppend {
-        let truncations = self.offsets.truncations().count;
+        let truncations = self.segments.version().log_truncations();
         PendingAppend { log: self.clone(), end_offset: self.log_end_offset(), truncations }
-    }
-
-    /// Returns the number of truncations since the log was opened.
-    pub(crate) fn truncation_count(&self) -> u64 {
-        self.offsets.truncations().count
-    }
-
-    /// Returns whether a truncation has begun since `truncation_count` was read.
-    pub(in crate::log) fn is_truncated_since(&self, truncation_count: u64) -> bool {
-        self.is_truncating() || self.truncation_count() != truncation_count
     }
 
     /// Notes that the log is about to be truncated. Appends above the acknowledged records are lost. The caller holds `writer`.
     pub(in crate::log) fn fail_pending_appends(&self) {
-        let error = self.failure();
-        let mut truncations = self.offsets.truncations();
-        truncations.add(Truncation { acknowledged_end: self.acknowledged_end(), error });
-    }
-
-    fn outcome_of(&self, pending: &PendingAppend) -> Option<Result<(), StorageError>> {
-        // Keep the lock while reading the end, so that no truncation can happen in between.
-        let truncations = self.offsets.truncations();
-        if let Some(outcome) = truncations.after(pending) {
-            return Some(outcome);
-        }
-        // A segment writer can still write records that the journal has dropped. Read the end last, because both writers raise it first.
-        let is_dropped = self.status.is_broken() && !self.backlog.segment_write.get();
-        let is_lost = is_dropped || self.is_deleted() || self.context.has_stopped();
-        if pending.end_offset <= self.acknowledged_end() {
-            return Some(Ok(()));
-        }
-        drop(truncations);
-        is_lost.then(|| Err(self.failure()))
-    }
-
-    /// Returns why appends are lost.
-    fn failure(&self) -> StorageError {
-        if self.is_deleted() {
-            return StorageError::Closed;
-        }
-        self.context.failure().unwrap_or(StorageError::Failing("appends were lost".into()))
+        let error = self.state.failure();
+        let mut truncations = self.state.offsets.truncations();
+        truncations.add(PastTruncation { acknowledged_end: self.acknowledged_end(), error });
+        self.segments.count_log_truncation(&mut truncations);
     }
 }

@@ -2,7 +2,9 @@
 
 use protocol::records::BatchHeader;
 
-use crate::log::LogConfig;
+use crate::error::StorageError;
+use crate::log::producer_state::PendingSnapshot;
+use crate::log::{Log, LogConfig};
 use crate::segment::{Incoming, SegmentFacts, must_roll};
 
 /// The predicted state of the active segment.
@@ -37,7 +39,7 @@ impl ActiveFacts {
     }
 
     /// Returns the state of the next segment.
-    pub(in crate::log) fn successor(&self, base_offset: i64, now_ms: i64) -> ActiveFacts {
+    pub(super) fn successor(&self, base_offset: i64, now_ms: i64) -> ActiveFacts {
         ActiveFacts::starting_at(base_offset, now_ms, self.jitter_seed)
     }
 
@@ -48,7 +50,7 @@ impl ActiveFacts {
     }
 
     /// Returns whether the batch must start a new segment.
-    pub(in crate::log) fn must_roll(&self, batch: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
+    pub(super) fn must_roll(&self, batch: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
         let incoming = Incoming {
             size_in_bytes: batch.size_in_bytes() as u64,
             max_timestamp: batch.max_timestamp,
@@ -58,7 +60,7 @@ impl ActiveFacts {
     }
 
     /// Adds a batch.
-    pub(in crate::log) fn note(&mut self, batch: &BatchHeader, config: &LogConfig) {
+    pub(super) fn note(&mut self, batch: &BatchHeader, config: &LogConfig) {
         let facts = &mut self.facts;
         facts.first_timestamp.get_or_insert(batch.max_timestamp);
         self.max_timestamp = self.max_timestamp.max(batch.max_timestamp);
@@ -71,6 +73,61 @@ impl ActiveFacts {
         }
         self.bytes_since_index += batch.size_in_bytes() as u64;
         facts.size += batch.size_in_bytes() as u64;
+    }
+}
+
+impl Log {
+    /// Returns the state that the active segment will have after all batches in memory are written.
+    pub(in crate::log) fn active_facts(&self, jitter_seed: u64) -> ActiveFacts {
+        let (config, now_ms) = (self.state.config.load(), self.state.context.host.clock.now_ms());
+        let active = self.segments.active();
+        let mut facts = match active {
+            Some(active) => ActiveFacts::of(active.facts(), jitter_seed),
+            None => ActiveFacts::starting_at(self.state.tail.read().start_offset(), now_ms, jitter_seed),
+        };
+        let destaged_end = self.state.offsets.destaged_end();
+        for batch in self.state.tail.read().since(destaged_end) {
+            if batch.rolls {
+                facts = ActiveFacts::starting_at(batch.segment_base_offset(), now_ms, jitter_seed);
+            }
+            if let Ok(header) = BatchHeader::parse(&batch.bytes) {
+                facts.note(&header, &config);
+            }
+        }
+        facts
+    }
+
+    /// Ends the active segment: now if all its records are flushed, or else at the next append.
+    pub(crate) fn roll(&self) -> Result<(), StorageError> {
+        if !self.begin_empty_segment(self.recovery_point())? {
+            self.writer.lock().rolls_next = true;
+        }
+        Ok(())
+    }
+
+    /// Creates an empty segment at the end of the log. Returns whether the last segment starts there now. The segment and the producer
+    /// snapshot are on disk when this returns.
+    pub(in crate::log) fn begin_empty_segment(&self, end: i64) -> Result<bool, StorageError> {
+        if !self.roll_at(end) {
+            return Ok(false);
+        }
+        if !self.segments.create_empty_segment(end)? {
+            return Ok(false);
+        }
+        self.checkpoint_producers()?;
+        Ok(true)
+    }
+
+    /// Makes the next append start a new segment if `end` is still the log end offset.
+    fn roll_at(&self, end: i64) -> bool {
+        let mut writer = self.writer.lock();
+        let at_end = self.log_end_offset() == end && self.state.offsets.destaged_end() == end;
+        if at_end && self.state.check_usable().is_ok() {
+            let snapshot = PendingSnapshot::at_roll(end, &writer.producers);
+            writer.snapshots.push(snapshot);
+            writer.rolls_next = true;
+        }
+        at_end
     }
 }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol::Uuid;
 use protocol::records::BatchHeader;
 
 use crate::error::StorageError;
@@ -94,27 +93,22 @@ impl Routing {
 impl Log {
     /// Chooses the route of the next `bytes`. `start` is the log end offset. Admits the records for that route, or fails if they cannot be
     /// written, for example because the disk is full.
-    pub(in crate::log) fn choose_route(
-        &self,
-        writer: &mut Writer,
-        start: i64,
-        bytes: usize,
-    ) -> Result<Route, StorageError> {
+    pub(super) fn choose_route(&self, writer: &mut Writer, start: i64, bytes: usize) -> Result<Route, StorageError> {
         let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
         let facts = RouteFacts {
-            is_queued: self.backlog.segment_write.get(),
-            waiting_bytes: self.backlog.waiting_bytes() + bytes,
-            large_bytes: self.context.large_writes.threshold_bytes(),
-            acks_from_memory: self.config.load().ack_from_memory,
+            is_queued: self.state.backlog.segment_write.get(),
+            waiting_bytes: self.state.backlog.waiting_bytes() + bytes,
+            large_bytes: self.state.context.large_writes.threshold_bytes(),
+            acks_from_memory: self.state.config.load().ack_from_memory,
             follows_journal: routing.journaled_end >= start,
-            must_use_journal: self.must_use_journal(),
+            must_use_journal: self.state.must_use_journal(),
         };
         let route = route(facts);
         match route {
-            Route::Journal => self.context.journal.admit(bytes, self.is_metadata_log())?,
+            Route::Journal => self.state.context.journal.admit(bytes, self.state.is_metadata_log())?,
             Route::Segment => {
-                self.context.journal.add_segment_bytes(bytes)?;
+                self.state.context.journal.add_segment_bytes(bytes)?;
                 routing.queued_bytes += bytes;
             }
         }
@@ -122,14 +116,14 @@ impl Log {
     }
 
     /// Starts to write an append whose batches are already in the tail.
-    pub(in crate::log) fn submit(self: &Arc<Self>, writer: &mut Writer, route: Route, append: Entry) {
-        self.backlog.add_waiting(append.records.len());
+    pub(super) fn submit(self: &Arc<Self>, writer: &mut Writer, route: Route, append: Entry) {
+        self.state.backlog.add_waiting(append.records.len());
         if route == Route::Journal {
             return self.submit_to_journal(writer, append);
         }
-        if self.backlog.segment_write.enter() {
+        if self.state.backlog.segment_write.enter() {
             let acks_from_memory = self.config().ack_from_memory;
-            self.context.write_to_segment(self.clone(), acks_from_memory);
+            self.state.context.write_to_segment(self.clone(), acks_from_memory);
         }
     }
 
@@ -139,21 +133,12 @@ impl Log {
         self.writer.lock().routing.has_ended = true;
     }
 
-    /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
-    pub(in crate::log) fn must_use_journal(&self) -> bool {
-        self.is_metadata_log() || self.status.journal_until() > self.context.journal.released()
-    }
-
-    pub(in crate::log) fn is_metadata_log(&self) -> bool {
-        self.id.topic_id == Uuid::METADATA_TOPIC_ID
-    }
-
     fn submit_to_journal(self: &Arc<Self>, writer: &mut Writer, append: Entry) {
         let (start, end_offset) = (append.offset, append.end_offset);
         if writer.routing.noted_end < start {
             self.note_flushed_end(writer);
         }
-        self.context.journal.submit_admitted(append);
+        self.state.context.journal.submit_admitted(append);
         writer.routing.journaled_end = end_offset;
         writer.routing.noted_end = end_offset;
     }
@@ -161,8 +146,8 @@ impl Log {
     /// Writes the end of the flushed records to the journal, without waiting for it. After a crash, this shows which records were flushed,
     /// so that damage to them is not mistaken for an incomplete write. It also shows that the batches of a leader have no gaps.
     fn note_flushed_end(self: &Arc<Self>, Writer { routing, leadership, .. }: &mut Writer) {
-        let offset = self.offsets.flushed_end();
-        let noted = self.context.journal.submit(Entry {
+        let offset = self.state.offsets.flushed_end();
+        let noted = self.state.context.journal.submit(Entry {
             kind: EntryKind::Flushed,
             owner: self.clone(),
             offset,
@@ -173,15 +158,15 @@ impl Log {
         // Without the note, only a damaged disk makes a difference.
         if noted.is_ok() {
             routing.noted_end = routing.noted_end.max(offset);
-            routing.noted_at = Some(self.context.host.clock.monotonic());
+            routing.noted_at = Some(self.state.context.host.clock.monotonic());
         }
     }
 
     /// Does the same if the last time was long ago.
     fn note_flushed_end_if_due(self: &Arc<Self>, writer: &mut Writer) {
         let Routing { noted_at, noted_end, has_ended, .. } = writer.routing;
-        let is_old = |at: Duration| self.context.host.clock.monotonic().saturating_sub(at) >= NOTE_INTERVAL;
-        let is_due = noted_at.is_none_or(is_old) && self.offsets.flushed_end() > noted_end;
+        let is_old = |at: Duration| self.state.context.host.clock.monotonic().saturating_sub(at) >= NOTE_INTERVAL;
+        let is_due = noted_at.is_none_or(is_old) && self.state.offsets.flushed_end() > noted_end;
         if is_due && !has_ended {
             self.note_flushed_end(writer);
         }
@@ -194,29 +179,29 @@ impl Log {
 
     /// Decides what happens to the records that were appended during a segment write. Returns whether a segment writer must write them too.
     /// Otherwise, this passes them to the journal.
-    pub(in crate::log) fn end_segment_write(self: &Arc<Self>, has_failed: bool) -> bool {
+    fn end_segment_write(self: &Arc<Self>, has_failed: bool) -> bool {
         let mut writer = self.writer.lock();
         self.note_flushed_end_if_due(&mut writer);
         let routing = &mut writer.routing;
-        let tail = self.tail.read();
-        let rest: usize = tail.since(self.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
+        let tail = self.state.tail.read();
+        let rest: usize = tail.since(self.state.offsets.destaged_end()).map(|batch| batch.bytes.len()).sum();
         // After a change of the settings, earlier records can still be only in the page cache. The journal cannot continue after them.
         let follows_cache = tail.start_offset() > self.durable_end_offset();
         drop(tail);
         let rest_queued = rest.min(routing.queued_bytes);
-        self.backlog.set_waiting(rest);
-        let is_lost = routing.has_ended || self.is_deleted() || self.status.is_broken();
+        self.state.backlog.set_waiting(rest);
+        let is_lost = routing.has_ended || self.is_deleted() || self.state.status.is_broken();
         let has_rest = rest_queued > 0 && !is_lost;
-        let is_large = rest >= self.context.large_writes.threshold_bytes();
-        let needs_segment = is_large || follows_cache || self.config.load().ack_from_memory;
-        let continues = has_rest && !has_failed && needs_segment && !self.must_use_journal();
+        let is_large = rest >= self.state.context.large_writes.threshold_bytes();
+        let needs_segment = is_large || follows_cache || self.state.config.load().ack_from_memory;
+        let continues = has_rest && !has_failed && needs_segment && !self.state.must_use_journal();
         let still_queued = if continues { rest_queued } else { 0 };
         let written = std::mem::replace(&mut routing.queued_bytes, still_queued) - still_queued;
-        self.context.journal.subtract_segment_bytes(written);
+        self.state.context.journal.subtract_segment_bytes(written);
         if has_rest && !continues {
             self.journal_rest(&mut writer);
         }
-        self.backlog.segment_write.set(continues);
+        self.state.backlog.segment_write.set(continues);
         continues
     }
 
@@ -224,7 +209,7 @@ impl Log {
     fn journal_rest(self: &Arc<Self>, writer: &mut Writer) {
         let routing = &mut writer.routing;
         routing.journaled_end = routing.journaled_end.max(self.durable_end_offset());
-        let batches: Vec<_> = self.tail.read().since(routing.journaled_end).cloned().collect();
+        let batches: Vec<_> = self.state.tail.read().since(routing.journaled_end).cloned().collect();
         for batch in batches {
             let append = Entry {
                 kind: EntryKind::Append,
@@ -236,6 +221,23 @@ impl Log {
             };
             self.submit_to_journal(writer, append);
         }
+    }
+
+    /// Writes the next batches of the tail to their segment, including those that are only in the journal. Returns whether a segment writer
+    /// must call this again. Blocks on disk I/O.
+    pub(crate) fn write_segment(self: &Arc<Self>) -> bool {
+        let written = self.segments.write_next_run();
+        self.announce_high_watermark();
+        if let Err(error) = &written
+            && !self.is_deleted()
+        {
+            self.state.context.note_failed_write(error);
+        }
+        let continues = self.end_segment_write(written.is_err());
+        self.state.context.announcer.announce();
+        self.evict_outside_window();
+        self.state.context.sweep_tails_if_due();
+        continues
     }
 }
 

@@ -30,7 +30,7 @@ pub(in crate::log) struct CheckedBatch {
 }
 
 impl CheckedBatch {
-    pub(in crate::log) fn of(header: BatchHeader, bytes: &[u8]) -> Result<CheckedBatch, AppendError> {
+    pub(super) fn of(header: BatchHeader, bytes: &[u8]) -> Result<CheckedBatch, AppendError> {
         let marker = if header.is_control() { read_end_txn(bytes)? } else { None };
         Ok(CheckedBatch { header, marker })
     }

@@ -36,7 +36,9 @@ pub(in crate::log) fn remove(files: &mut LogFiles, dir: &Arc<PartitionDir>) -> R
         let rest = damaged.read(range.positions.end, rest_bytes as usize)?;
         store_whole(disk, &dir.path.join(names::of_offset(start, names::LOG)), &rest)?;
     }
-    segments.iter().filter(|segment| segment.base_offset() < start).for_each(|segment| segment.remove_files());
+    for segment in segments.iter().filter(|segment| segment.base_offset() < start) {
+        segment.remove_files();
+    }
     let io_error = |source| StorageError::io(&dir.path, source);
     disk.sync_dir(&dir.path).map_err(io_error)?;
     files.entries = disk.list(&dir.path).map_err(io_error)?;

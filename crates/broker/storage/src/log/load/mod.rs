@@ -1,5 +1,6 @@
 //! Opens a log from its files.
 
+mod epoch_check;
 mod metadata_damage;
 mod replay;
 
@@ -15,20 +16,20 @@ pub(crate) use replay::{Conflict, Replay};
 
 use super::append::{ActiveFacts, Routing};
 use super::counts::Counts;
-use super::producer_state::{newest_snapshot, remove_snapshots_above, snapshot_offsets, stored_marker};
-use super::read::{RecentlyAborted, Watchers};
+use super::producer_state::{newest_snapshot, stored_marker};
+use super::read::Watchers;
 use super::replica::{Leadership, MoveState};
-use super::retention::TierBounds;
-use super::segments::{DestageState, SegmentList, crosses_boundary, unflushed_ends};
-use super::state::{Backlog, LogOffsets, Status, Tail};
-use super::{Log, LogConfig, Writer};
+use super::segments::{LoadedSegments, crosses_boundary, remove_snapshots_above, snapshot_offsets, unflushed_ends};
+use super::state::{Backlog, LogOffsets, LogState, RecentlyAborted, Status, Tail, TierBounds};
+use super::{Log, LogConfig, LogSegments, Writer};
 use crate::context::Context;
 use crate::error::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
 use crate::files::{FileError, TopicIdPartition, names};
-use crate::journal::Lsn;
+use crate::journal::{EntryKind, Lsn};
 use crate::producers::Producers;
 use crate::segment::{OnDisk, PartitionDir, Segment, SegmentError};
+use epoch_check::EpochCheck;
 
 /// The directory of a log, and offsets from the checkpoint files.
 pub(crate) struct LogFiles {
@@ -63,9 +64,7 @@ pub(crate) struct LogRecovery {
 
 /// The contents of the segments.
 struct Loaded {
-    segments: Vec<Arc<Segment>>,
-    /// Segments that may not be flushed.
-    unsynced: Vec<Arc<Segment>>,
+    segments: LoadedSegments,
     producers: Producers,
     /// The offset of the producer state.
     producers_end: i64,
@@ -74,10 +73,6 @@ struct Loaded {
     /// `None` if the leader epoch file has no checksum.
     epochs_match_checksum: Option<bool>,
     recovery: LogRecovery,
-    /// Offset of the producer snapshot that does not belong to a segment.
-    snapshot: Option<i64>,
-    /// The files are in the same state as after a clean shutdown of Kafka.
-    finished: bool,
 }
 
 impl LogFiles {
@@ -96,7 +91,7 @@ impl LogFiles {
     }
 
     /// Returns the base offsets and sizes of the segments, in ascending order.
-    pub(super) fn segments(&self) -> Vec<(i64, u64)> {
+    fn segments(&self) -> Vec<(i64, u64)> {
         let of = |entry: &DirEntry| names::offset_in(&entry.name, names::LOG).map(|base| (base, entry.len));
         let files = self.entries.iter().filter(|entry| !entry.is_dir);
         let mut segments: Vec<_> = files.filter_map(of).collect();
@@ -144,16 +139,18 @@ fn load(
     let first_offset = bases.first().map_or(files.log_start, |(base, _)| files.log_start.min(*base));
     let snapshot_offset = snapshot.as_ref().map_or(first_offset, |(offset, _)| *offset);
     let mut loaded = Loaded {
-        segments: Vec::with_capacity(bases.len()),
-        unsynced: Vec::new(),
-        snapshot: snapshot.as_ref().map(|(offset, _)| *offset).filter(|offset| !is_segment(*offset)),
+        segments: LoadedSegments {
+            list: Vec::with_capacity(bases.len()),
+            unsynced: Vec::new(),
+            snapshot: snapshot.as_ref().map(|(offset, _)| *offset).filter(|offset| !is_segment(*offset)),
+            finished: files.clean,
+        },
         producers: snapshot.map(|(_, producers)| producers).unwrap_or_default(),
         producers_end: snapshot_offset,
         was_compacted: files.was_compacted,
         epochs,
         epochs_match_checksum,
         recovery: LogRecovery::default(),
-        finished: files.clean,
     };
     let opener = Opener {
         partition_dir,
@@ -168,7 +165,7 @@ fn load(
     for (index, (base, size)) in bases.iter().enumerate() {
         let next_base = bases.get(index + 1).map(|(base, _)| *base);
         if files.clean {
-            loaded.segments.push(Arc::new(opener.open_clean(*base, *size, next_base)?));
+            loaded.segments.list.push(Arc::new(opener.open_clean(*base, *size, next_base)?));
         } else if !opener.recover_into(&mut loaded, *base, *size, next_base, snapshot_offset)? {
             loaded.recovery.saved_bytes += opener.remove_from(&bases[index + 1..])?;
             break;
@@ -290,7 +287,7 @@ impl Opener<'_> {
         snapshot_offset: i64,
     ) -> Result<bool, StorageError> {
         if let Some(next_base) = next_base.filter(|next_base| *next_base <= self.verify_from) {
-            loaded.segments.push(Arc::new(Segment::sealed(self.partition_dir.clone(), base, size, next_base)));
+            loaded.segments.list.push(Arc::new(Segment::sealed(self.partition_dir.clone(), base, size, next_base)));
             return Ok(true);
         }
         let on_disk = self.on_disk(next_base, loaded.epochs.epoch_at(base - 1));
@@ -322,16 +319,18 @@ impl Opener<'_> {
                  `yeoul scrub` repairs them from another replica"
             );
         }
-        aborted.into_iter().for_each(|entry| segment.append_aborted(entry));
+        for entry in aborted {
+            segment.append_aborted(entry);
+        }
         loaded.recovery.verified_bytes += recovery.verified_bytes;
         loaded.recovery.truncated_bytes += recovery.truncated_bytes;
         loaded.recovery.saved_bytes += recovery.saved_bytes;
         let segment = Arc::new(segment);
-        loaded.segments.push(segment.clone());
-        loaded.unsynced.push(segment);
+        loaded.segments.list.push(segment.clone());
+        loaded.segments.unsynced.push(segment);
         let Some(next_base) = next_base else { return Ok(true) };
         // Zeroes that were truncated after the last batch are no loss.
-        let is_complete = loaded.segments.last().is_some_and(|segment| segment.next_offset() >= next_base);
+        let is_complete = loaded.segments.list.last().is_some_and(|segment| segment.next_offset() >= next_base);
         // If a segment was not flushed, its end can be missing although the next segment exists.
         let was_flushed = next_base <= self.complete_below || crosses_boundary(base, next_base);
         Ok(is_complete || (recovery.fault.is_none() && was_flushed))
@@ -339,11 +338,11 @@ impl Opener<'_> {
 
     /// Removes the last segment if it follows a wide gap and has lost all records. Another leader can use the offsets of the gap.
     fn remove_last_gap(&self, loaded: &mut Loaded) -> Result<(), StorageError> {
-        let [.., previous, last] = &loaded.unsynced[..] else { return Ok(()) };
+        let [.., previous, last] = &loaded.segments.unsynced[..] else { return Ok(()) };
         if last.size() == 0 && last.base_offset() > previous.next_offset().max(self.complete_below) {
             self.remove_from(&[(last.base_offset(), 0)])?;
-            loaded.unsynced.pop();
-            loaded.segments.pop();
+            loaded.segments.unsynced.pop();
+            loaded.segments.list.pop();
         }
         Ok(())
     }
@@ -374,34 +373,19 @@ impl Log {
         let partition_dir = PartitionDir::of(&id, context.host.disk.clone(), dir);
         let last_deletion = context.last_deletion.load(Ordering::Acquire);
         let loaded = Loaded {
-            segments: Vec::new(),
-            unsynced: Vec::new(),
+            segments: LoadedSegments::default(),
             producers: Producers::default(),
             producers_end: start_offset,
             was_compacted: false,
             epochs: LeaderEpochs::default(),
             epochs_match_checksum: None,
             recovery: LogRecovery::default(),
-            snapshot: None,
-            finished: false,
         };
         let log = Log::assemble(context, id, partition_dir, config, loaded, (start_offset, start_offset));
         // The journal can contain the deletion of an earlier log of this partition. After a crash, only later records in the journal show
         // that the partition exists again.
-        log.status.use_journal_until(Lsn(last_deletion));
+        log.state.status.use_journal_until(Lsn(last_deletion));
         log
-    }
-
-    /// Flushes the recovered segments, unless the journal contains all their records above the recovery point. Some of these records can be
-    /// only in the page cache, and the journal must not continue after records that a power failure can still remove.
-    fn flush_recovered(&self, replay: &Replay) -> Result<(), StorageError> {
-        let mut state = self.destage.lock();
-        if replay.covers(self.offsets.flushed_end()..self.offsets.destaged_end()) {
-            return Ok(());
-        }
-        self.flush_records(&mut state)?;
-        self.offsets.note_flushed(&state, self.offsets.destaged_end());
-        Ok(())
     }
 
     /// Opens the log in a directory, and replays its journal entries.
@@ -418,7 +402,9 @@ impl Log {
             metadata_damage::remove(&mut files, &partition_dir)?;
         }
         // They do no harm if this fails.
-        files.leftovers().for_each(|path| _ = partition_dir.disk.remove_file(&path));
+        for path in files.leftovers() {
+            let _ = partition_dir.disk.remove_file(&path);
+        }
         let load = || load(&files, &partition_dir, &config, now_ms);
         let loaded = match load() {
             // No segment was removed yet, so the list of files is still right.
@@ -434,12 +420,12 @@ impl Log {
         let (snapshots, stored_recovery_point) = (files.snapshots(), files.recovery_point);
         // A checkpoint limits the log start offset to the recovery point, so a lost recovery point must not start below it.
         let flushed_min = if files.has_lost_recovery_point { files_start } else { 0 };
-        let first = loaded.segments.first().filter(|_| !files.knows_log_start).map_or(0, |first| first.base_offset());
+        let first =
+            loaded.segments.list.first().filter(|_| !files.knows_log_start).map_or(0, |first| first.base_offset());
         let points = (files.recovery_point.max(flushed_min), files_start.max(first));
         let Loaded { producers_end, epochs_match_checksum, .. } = loaded;
         let log = Log::assemble(context, files.id, partition_dir, config, loaded, points);
-        log.destage.lock().unflushed_ends = unflushed_ends(&files.entries).collect();
-        log.remove_marks(&mut log.destage.lock(), log.recovery_point())?;
+        log.segments.load_marks(&files.entries)?;
         let end = log.log_end_offset();
         // After an interrupted truncation, there can be snapshots with truncated records.
         let is_loaded = |offset: i64| files.clean || offset <= stored_recovery_point;
@@ -447,25 +433,25 @@ impl Log {
         // The producer snapshot at the end of the log is damaged or missing.
         let is_incomplete = files.clean && producers_end < end;
         if is_truncated {
-            log.truncate_snapshots(&mut log.destage.lock(), end)?;
+            log.segments.remove_truncated_snapshots(end)?;
         }
         if is_truncated || is_incomplete {
             log.reset()?;
             // The next shutdown must store a new snapshot.
-            log.destage.lock().finished = false;
+            log.segments.set_finished(false);
         }
-        log.verify_epochs(epochs_match_checksum)?;
+        EpochCheck { log: &log, match_checksum: epochs_match_checksum }.run()?;
         if !files.clean {
-            log.flush_recovered(&files.replay)?;
+            log.segments.flush_recovered(|offsets| files.replay.covers(offsets))?;
         }
-        log.replay(files.replay, files.recovery_point, &mut recovery)?;
+        files.replay.apply(&log, files.recovery_point, &mut recovery)?;
         if !files.clean && (!log.is_flushed() || log.local_log_start_offset() > files_start) {
             log.mark_dirty();
         }
-        log.suspect_marked(&files.entries);
-        log.load_newest_timestamp();
+        log.segments.suspect_marked(&files.entries);
+        log.segments.load_newest_timestamp();
         // A broker can have more partitions than file descriptors.
-        log.segments.read().iter().for_each(|segment| segment.release_file());
+        log.segments.release_files();
         Ok((log, recovery))
     }
 
@@ -477,17 +463,16 @@ impl Log {
         loaded: Loaded,
         (recovery_point, log_start): (i64, i64),
     ) -> Arc<Log> {
-        let end = loaded.segments.last().map_or(log_start, |segment| segment.next_offset()).max(log_start);
+        let end = loaded.segments.list.last().map_or(log_start, |segment| segment.next_offset()).max(log_start);
         let jitter_seed = context.host.random.next_u64();
-        let active = match loaded.segments.last() {
+        let active = match loaded.segments.list.last() {
             Some(active) => ActiveFacts::of(active.facts(), jitter_seed),
             None => ActiveFacts::starting_at(end, context.host.clock.now_ms(), jitter_seed),
         };
         let mut epochs = loaded.epochs;
         epochs.truncate_from_start(log_start);
         epochs.truncate_from_end(end);
-        let offsets = LogOffsets::new(log_start, if loaded.finished { end } else { recovery_point }, end);
-        let aborted = RecentlyAborted::default();
+        let offsets = LogOffsets::new(log_start, if loaded.segments.finished { end } else { recovery_point }, end);
         let writer = Writer {
             leadership: Leadership::default(),
             producers: loaded.producers,
@@ -498,36 +483,36 @@ impl Log {
             routing: Routing::starting_at(end, offsets.recovery_point()),
             snapshots: Vec::new(),
         };
-        // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
-        let names_unsynced = !loaded.finished || end == 0;
-        let destage = DestageState {
-            dir_unsynced: names_unsynced,
-            root_unsynced: names_unsynced,
-            metadata_unsynced: names_unsynced,
-            unsynced: loaded.unsynced,
-            finished: loaded.finished,
-            kept_snapshots: [None, loaded.snapshot],
-            ..DestageState::default()
-        };
-        Arc::new(Log {
+        let state = Arc::new(LogState {
             id,
-            partition_dir,
             context,
             config: ArcSwap::from_pointee(config),
             tier: TierBounds::default(),
-            moving: MoveState::new(),
-            writer: Mutex::new(writer),
-            destage: Mutex::new(destage),
             epochs: RwLock::new(epochs),
             tail: RwLock::new(Tail::starting_at(end)),
-            segments: SegmentList::new(loaded.segments),
             offsets,
-            aborted,
-            was_compacted: loaded.was_compacted,
-            watchers: Watchers::default(),
+            aborted: RecentlyAborted::default(),
             status: Status::default(),
             backlog: Backlog::default(),
+        });
+        Arc::new(Log {
+            segments: LogSegments::new(partition_dir, Arc::clone(&state), loaded.segments),
+            state,
+            writer: Mutex::new(writer),
+            moving: MoveState::new(),
+            was_compacted: loaded.was_compacted,
+            watchers: Watchers::default(),
             counts: Counts::default(),
         })
+    }
+
+    /// Makes the creation of a log without a directory durable. After an error, the log is unusable. Blocks on disk I/O.
+    pub(crate) fn journal_creation(self: &Arc<Self>) -> Result<(), StorageError> {
+        // A lost entry resets only an intact log. That reset would miss the directory, and take the disk offline.
+        self.state.status.mark_broken();
+        let journal = &self.state.context.journal;
+        journal.wait_durable(journal.submit(self.entry(EntryKind::Create, 0))?)?;
+        self.state.status.clear_broken();
+        Ok(())
     }
 }

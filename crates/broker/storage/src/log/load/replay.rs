@@ -1,18 +1,16 @@
 //! Replays the journal entries of a log, and checks whether its segments match the journal.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use host::HashSet;
-use protocol::records::{BatchHeader, Batches, read_end_txn, verify};
+use protocol::records::{BatchHeader, Batches, read_end_txn};
 
 use super::LogRecovery;
-use crate::cleaner::is_placeholder;
 use crate::error::StorageError;
 use crate::journal::{EntryKind, ReadEntry};
-use crate::log::segments::sync_segment;
 use crate::log::{Log, Writer};
+use crate::segment::is_placeholder;
 
 /// The journal entries of a log.
 #[derive(Debug, Default)]
@@ -106,11 +104,12 @@ impl Replay {
 
     fn truncate_fully_and_start_at(&mut self, offset: i64) {
         self.truncate(0);
-        (self.fully_truncated_at, self.end) = (Some(offset), Some(offset));
+        self.fully_truncated_at = Some(offset);
+        self.end = Some(offset);
     }
 
     /// Returns whether the journal proves that all records in an offset range are on disk.
-    pub(in crate::log) fn covers(&self, offsets: Range<i64>) -> bool {
+    pub(super) fn covers(&self, offsets: Range<i64>) -> bool {
         self.continued_end(offsets.start.max(self.flushed_end)) >= offsets.end
     }
 
@@ -138,7 +137,7 @@ impl Replay {
     }
 
     /// Returns the batches in the journal that start at or after an offset.
-    pub(in crate::log) fn appends_from(&self, offset: i64) -> &[(BatchHeader, Bytes)] {
+    pub(super) fn appends_from(&self, offset: i64) -> &[(BatchHeader, Bytes)] {
         &self.appends[self.appends.partition_point(|(header, _)| header.base_offset < offset)..]
     }
 
@@ -173,121 +172,94 @@ fn is_same(journalled: &BatchHeader, stored: &BatchHeader, is_inactive: bool) ->
         && (journalled.crc == stored.crc || is_compacted)
 }
 
-impl Log {
+/// The replay itself.
+impl Replay {
     /// Appends the journal's batches that the segments lack. Repeating this changes nothing. If the segments do not match the journal, they
     /// stay unchanged.
-    pub(in crate::log) fn replay(
-        self: &Arc<Self>,
-        replay: Replay,
+    pub(super) fn apply(
+        self,
+        log: &Log,
         stored_recovery_point: i64,
         recovery: &mut LogRecovery,
     ) -> Result<(), StorageError> {
-        let mut writer = self.writer.lock();
-        if replay.truncated_to.is_some() {
-            self.status.use_journal_until(self.context.journal.durable());
-            self.flush_truncation()?;
+        let mut writer = log.writer.lock();
+        if self.truncated_to.is_some() {
+            log.state.status.use_journal_until(log.state.context.journal.durable());
+            log.segments.flush_truncation()?;
         }
-        let (is_known, replaced) = self.compare(&replay)?;
+        let (is_known, replaced) = self.compare(log)?;
         recovery.conflicts.extend(replaced.map(Conflict::Replaced));
         if is_known {
             // If the segments end earlier, the journal still contains the records in between.
-            let lsn = self.context.journal.durable();
-            let end = replay.truncated_to.filter(|end| *end < self.log_end_offset());
-            let below_start = end.filter(|end| *end < self.local_log_start_offset());
-            if let Some(start) = replay.fully_truncated_at.or(below_start) {
-                self.apply_full_truncation(&mut writer, start, lsn)?;
+            let lsn = log.state.context.journal.durable();
+            let end = self.truncated_to.filter(|end| *end < log.log_end_offset());
+            let below_start = end.filter(|end| *end < log.local_log_start_offset());
+            if let Some(start) = self.fully_truncated_at.or(below_start) {
+                log.apply_full_truncation(&mut writer, start, lsn)?;
             } else if let Some(end) = end {
-                self.truncate_to(&mut writer, end, lsn)?;
+                log.apply_truncation(&mut writer, end, lsn)?;
             }
-            if let Some(offsets) = replay.missing(self.log_end_offset(), stored_recovery_point) {
-                if replay.refuses_gap {
+            if let Some(offsets) = self.missing(log.log_end_offset(), stored_recovery_point) {
+                if self.refuses_gap {
                     let reason = format!("the records from offset {} on are damaged or missing", offsets.start).into();
-                    return Err(StorageError::Unopened { dir: self.dir().to_owned(), reason });
+                    return Err(StorageError::Unopened { dir: log.dir().to_owned(), reason });
                 }
                 recovery.conflicts.push(Conflict::Missing(offsets));
             }
-            for (header, bytes) in replay.appends {
-                self.replay_batch(&mut writer, &header, bytes, recovery);
+            for (header, bytes) in self.appends {
+                log.replay_batch(&mut writer, &header, bytes, recovery);
             }
         }
-        if let Some(start) = replay.start {
-            self.raise_start(start.min(self.log_end_offset()));
+        if let Some(start) = self.start {
+            log.state.raise_start(start.min(log.log_end_offset()));
         }
-        self.update_last_stable_offset(&mut writer);
+        log.update_last_stable_offset(&mut writer);
         Ok(())
-    }
-
-    /// Flushes what an interrupted truncation has removed only in the page cache. The replay finds nothing to remove there, and a power
-    /// failure would bring the old records back in place of new ones.
-    fn flush_truncation(&self) -> Result<(), StorageError> {
-        self.sync_partition_dir()?;
-        let Some(last) = self.segments.read().last().cloned() else { return Ok(()) };
-        sync_segment(&mut self.destage.lock(), &last)?;
-        Ok(last.finish_index_truncation()?)
     }
 
     /// Checks whether the segments match the journal. If another program wrote to the segments, its records start after all that this
     /// broker wrote. So the last batch of the journal within the segments shows it. Also returns the offsets of journal records that were
     /// replaced.
-    fn compare(&self, replay: &Replay) -> Result<(bool, Option<Range<i64>>), StorageError> {
-        if replay.appends.is_empty() && replay.truncated.is_empty() {
+    fn compare(&self, log: &Log) -> Result<(bool, Option<Range<i64>>), StorageError> {
+        if self.appends.is_empty() && self.truncated.is_empty() {
             return Ok((true, None));
         }
-        let end_offset = self.log_end_offset();
-        let Some(journalled) = replay.last_below(end_offset) else { return Ok((true, None)) };
-        let (stored, is_inactive) = match self.valid_batch(journalled.last_offset().min(end_offset - 1)) {
+        let end_offset = log.log_end_offset();
+        let Some(journalled) = self.last_below(end_offset) else { return Ok((true, None)) };
+        let (stored, is_inactive) = match log.segments.valid_batch(journalled.last_offset().min(end_offset - 1)) {
             Ok(Some(found)) => found,
             Err(error) if !error.is_damaged_batch() => return Err(error),
             // Another program writes only valid batches.
             _ => return Ok((true, None)),
         };
         // Compaction can have removed the batch. Then this is a later one.
-        if stored.base_offset > journalled.last_offset() || replay.contains(&stored, is_inactive) {
+        if stored.base_offset > journalled.last_offset() || self.contains(&stored, is_inactive) {
             return Ok((true, None));
         }
         let mut held = HashSet::default();
-        let from = replay.appends.first().map_or(0, |(first, _)| first.base_offset);
-        self.for_each_batch(from.max(self.local_log_start_offset()), end_offset, &mut |header, _| {
+        let from = self.appends.first().map_or(0, |(first, _)| first.base_offset);
+        log.for_each_batch(from.max(log.local_log_start_offset()), end_offset, &mut |header, _| {
             held.insert((header.last_offset(), header.crc));
         })?;
-        Ok((false, replay.not_in(&held)))
+        Ok((false, self.not_in(&held)))
     }
+}
 
-    /// Like [`stored_batch`](Log::stored_batch), but searches only one segment, and omits a batch with a wrong checksum.
-    fn valid_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
-        let Some(segment) = self.segment_holding(offset) else { return Ok(None) };
-        let Some(located) = segment.locate(offset, segment.size())? else { return Ok(None) };
-        let batch = segment.read(located.position, located.header.size_in_bytes())?;
-        Ok(verify(&batch).is_ok().then(|| (located.header, self.segment_after(&segment).is_some())))
-    }
-
-    /// Returns the first batch in the segments that ends at or after an offset, and whether its segment is inactive.
-    pub(in crate::log) fn stored_batch(&self, offset: i64) -> Result<Option<(BatchHeader, bool)>, StorageError> {
-        let mut segment = self.segment_holding(offset);
-        while let Some(current) = segment {
-            let next = self.segment_after(&current);
-            if let Some(located) = current.locate(offset, current.size())? {
-                return Ok(Some((located.header, next.is_some())));
-            }
-            segment = next;
-        }
-        Ok(None)
-    }
-
+impl Log {
     fn replay_batch(&self, writer: &mut Writer, header: &BatchHeader, bytes: Bytes, recovery: &mut LogRecovery) {
         if header.last_offset() < self.log_end_offset() {
             return;
         }
         let header = &header.following(self.log_end_offset());
-        let (config, now_ms) = (self.config.load(), self.context.host.clock.now_ms());
+        let (config, now_ms) = (self.state.config.load(), self.state.context.host.clock.now_ms());
         let marker = read_end_txn(&bytes).ok().flatten();
         let size = bytes.len();
         let batch = writer.tail_batch(self.log_end_offset(), header, bytes, &config, now_ms);
-        self.push(vec![batch]);
-        self.aborted.add(writer.producers.record(header, marker));
-        self.epochs.write().assign(header.partition_leader_epoch, header.base_offset);
-        self.offsets.note_replayed(header.next_offset());
-        self.backlog.add_ready(size);
+        self.state.push(vec![batch]);
+        self.state.aborted.add(writer.producers.record(header, marker));
+        self.state.epochs.write().assign(header.partition_leader_epoch, header.base_offset);
+        self.state.offsets.note_replayed(header.next_offset());
+        self.state.backlog.add_ready(size);
         recovery.replayed_batches += 1;
         recovery.replayed_bytes += size as u64;
     }

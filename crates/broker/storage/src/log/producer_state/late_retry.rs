@@ -67,7 +67,11 @@ impl Log {
             let end = end.min(start);
             start = (end - step).max(self.local_log_start_offset());
             match self.headers_in(start..end, &mut budget)?.filter(|_| start < end) {
-                Some(headers) => headers.iter().rev().for_each(|header| earlier.add(header, retry)),
+                Some(headers) => {
+                    for header in headers.iter().rev() {
+                        earlier.add(header, retry);
+                    }
+                }
                 None => earlier.give_up(),
             }
             step = STEP_OFFSETS_MAX.min(step * 2);

@@ -43,22 +43,13 @@ impl Log {
 
     /// Returns the largest timestamp of the last batch, or of the last segment that has one in memory.
     pub fn newest_timestamp(&self) -> Option<i64> {
-        let in_tail = self.tail.read().newest_timestamp();
-        in_tail.or_else(|| self.segments.read().iter().rev().find_map(|segment| segment.known_max_timestamp()))
-    }
-
-    /// Reads the newest timestamp if the active segment is empty, as after an erasure or a repair. Blocks on disk I/O.
-    pub(in crate::log) fn load_newest_timestamp(&self) {
-        let last = self.segments.read().iter().rfind(|segment| segment.size() > 0).cloned();
-        if let Some(sealed) = last.filter(|segment| !segment.is_writable()) {
-            // After an error, the timestamp stays unknown.
-            let _ = sealed.max_timestamp();
-        }
+        let in_tail = self.state.tail.read().newest_timestamp();
+        in_tail.or_else(|| self.segments.newest_timestamp())
     }
 
     /// Returns the first offset in memory, and the timestamp of its batch. Reads below this offset need a segment file.
     pub fn memory_start(&self) -> (i64, Option<i64>) {
-        let tail = self.tail.read();
+        let tail = self.state.tail.read();
         (tail.start_offset(), tail.oldest_timestamp().filter(|timestamp| *timestamp >= 0))
     }
 
@@ -84,7 +75,8 @@ impl Log {
                     NextMessage::At { timestamp, offset: offset.max(header.base_offset) }
                 });
             }
-            (offset, skipped) = (header.next_offset(), skipped + 1);
+            offset = header.next_offset();
+            skipped += 1;
         }
     }
 
@@ -114,7 +106,8 @@ impl Log {
             if bytes_left == 0 {
                 break;
             }
-            (offset, bytes_left) = (header.base_offset, bytes_left.saturating_sub(batch.len()));
+            offset = header.base_offset;
+            bytes_left = bytes_left.saturating_sub(batch.len());
         }
         keys
     }
@@ -144,7 +137,7 @@ impl Log {
 
     /// A broker with thousands of quiet logs would run out of file descriptors if each lookup kept its file open.
     fn batch_at(&self, offset: i64) -> Option<SliceData> {
-        let segment = self.is_below_tail(offset).then(|| self.segment_holding(offset)).flatten();
+        let segment = self.is_below_tail(offset).then(|| self.segments.holding(offset)).flatten();
         let unused = segment.filter(|segment| !segment.has_open_file() || self.is_flushed());
         let read =
             self.read(ReadRequest { offset, max_bytes: 1, min_one_batch: true, up_to: ReadLimit::HighWatermark });

@@ -14,10 +14,10 @@ impl Log {
     /// `Deleted` if the log was deleted. A search by timestamp fails with `Storage` if it meets an unreadable file or a damaged batch.
     pub fn offset_for_timestamp(&self, spec: OffsetSpec) -> Result<Option<TimestampOffset>, ReadError> {
         let find = || match spec {
-            OffsetSpec::Timestamp(timestamp) => self.in_segments(|| self.first_at_or_after(timestamp)),
+            OffsetSpec::Timestamp(timestamp) => self.segments.retry_if_replaced(|| self.first_at_or_after(timestamp)),
             OffsetSpec::Latest => Ok(Some(self.latest())),
             OffsetSpec::Earliest | OffsetSpec::EarliestLocal => Ok(Some(self.earliest())),
-            OffsetSpec::MaxTimestamp => self.in_segments(|| self.with_max_timestamp()),
+            OffsetSpec::MaxTimestamp => self.segments.retry_if_replaced(|| self.with_max_timestamp()),
             OffsetSpec::LatestTiered | OffsetSpec::EarliestPendingUpload => Ok(None),
         };
         self.checked_read(|| Ok(find()?))
@@ -53,12 +53,15 @@ impl Log {
     fn first_from(&self, from: i64, timestamp: i64) -> Result<Option<TimestampOffset>, StorageError> {
         // Read the tail first: batches evicted after this point are already in segments.
         let in_tail = self.in_tail(|batch| batch.max_timestamp >= timestamp);
-        for segment in self.segments_from(from) {
-            if segment.is_older_than(timestamp, from).inspect_err(|error| self.suspect_after(error, &segment))? {
+        for segment in self.segments.since(from) {
+            if segment
+                .is_older_than(timestamp, from)
+                .inspect_err(|error| self.segments.suspect_after(error, &segment))?
+            {
                 continue;
             }
             let found = segment.find_timestamp(timestamp, from, segment.size(), *DECOMPRESSED_BYTES_MAX);
-            if let Some(found) = found.inspect_err(|error| self.suspect_after(error, &segment))? {
+            if let Some(found) = found.inspect_err(|error| self.segments.suspect_after(error, &segment))? {
                 let (timestamp, offset, leader_epoch) = (found.timestamp, found.offset, found.leader_epoch);
                 return Ok(Some(TimestampOffset { timestamp, offset, leader_epoch }));
             }
@@ -74,11 +77,11 @@ impl Log {
 
     /// Returns the batches in memory that match.
     fn in_tail(&self, wanted: impl Fn(&TailBatch) -> bool) -> Vec<TailBatch> {
-        self.tail.read().since(i64::MIN).filter(|batch| wanted(batch)).cloned().collect()
+        self.state.tail.read().since(i64::MIN).filter(|batch| wanted(batch)).cloned().collect()
     }
 
     fn with_epoch(&self, found: TimestampOffset) -> TimestampOffset {
-        let leader_epoch = self.epochs.read().epoch_at(found.offset).unwrap_or(-1);
+        let leader_epoch = self.state.epochs.read().epoch_at(found.offset).unwrap_or(-1);
         TimestampOffset { leader_epoch, ..found }
     }
 
@@ -88,14 +91,14 @@ impl Log {
 
     /// Searches all of the segment that contains the log start offset, like Kafka. So the result can be below the log start offset.
     fn max_from(&self, start: i64) -> Result<Option<TimestampOffset>, StorageError> {
-        let from = self.segment_holding(start).map_or(0, |segment| segment.base_offset());
+        let from = self.segments.holding(start).map_or(0, |segment| segment.base_offset());
         // An empty batch keeps the timestamp of its former records.
         let has_records = |batch: &TailBatch| BatchHeader::parse(&batch.bytes).is_ok_and(|it| it.records_count > 0);
         let in_tail = self.in_tail(|batch| batch.last_offset >= from && has_records(batch));
         let mut max = in_tail.iter().map(|batch| batch.max_timestamp).max();
-        for segment in self.segments_from(from) {
+        for segment in self.segments.since(from) {
             let known = segment.max_timestamp().and_then(|known| segment.verify_times(start).map(|()| known));
-            let known = known.inspect_err(|error| self.suspect_after(error, &segment))?;
+            let known = known.inspect_err(|error| self.segments.suspect_after(error, &segment))?;
             max = max.max(known.map(|known| known.timestamp));
         }
         self.first_from(from, max.unwrap_or(NO_TIMESTAMP))

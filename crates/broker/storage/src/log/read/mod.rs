@@ -2,17 +2,15 @@
 
 mod aborted;
 mod age;
+mod erased;
 mod lookup;
 mod watch;
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::records::Batches;
 
-pub(super) use aborted::RecentlyAborted;
 pub use age::{NextMessage, timestamp_at};
 pub use watch::Watch;
 pub(super) use watch::Watchers;
@@ -21,15 +19,14 @@ use super::state::Tail;
 use super::{Log, LogSlice, ReadError, ReadLimit, ReadRequest, SliceData};
 use crate::context::ReadCheck;
 use crate::error::StorageError;
-use crate::files::leader_epochs::LeaderEpochs;
-use crate::segment::{BatchChecker, Pages, Segment, SegmentError, SegmentRange};
+use crate::segment::Pages;
 
 /// Bytes per read when batches are only inspected.
-pub(super) const RUN_BYTES: usize = 1024 * 1024;
+pub(crate) const RUN_BYTES: usize = 1024 * 1024;
 
 /// How [`Log::load_with`] reads a file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Load {
+pub(crate) enum Load {
     /// Through the page cache, for a caller that can use damaged batches.
     Unverified,
     /// Through the page cache.
@@ -67,7 +64,7 @@ impl Log {
 
     /// Runs a read of a log that is not deleted, and reports a failed disk. A deletion can overtake the read, and removes its records and
     /// files. So the result counts only if the log still exists afterwards.
-    pub(super) fn checked_read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
+    fn checked_read<T>(&self, read: impl FnOnce() -> Result<T, ReadError>) -> Result<T, ReadError> {
         let result = (!self.is_deleted()).then(read).filter(|_| !self.is_deleted()).ok_or(ReadError::Deleted)?;
         if let Err(ReadError::Storage(error)) = &result {
             self.handle_disk_error(error);
@@ -86,13 +83,17 @@ impl Log {
         }
         let limit = match request.up_to {
             ReadLimit::LogEnd => log_end_offset,
-            ReadLimit::Follower => self.offsets.fetchable_end(),
+            ReadLimit::Follower => self.state.offsets.fetchable_end(),
             ReadLimit::HighWatermark => high_watermark,
             ReadLimit::LastStable => last_stable_offset,
         };
         let wants_records = request.max_bytes > 0 || request.min_one_batch;
-        let read =
-            || self.check_whole(offset).map_err(StorageError::from).and_then(|()| self.read_visible(&request, limit));
+        let read = || {
+            self.segments
+                .check_whole(offset)
+                .map_err(StorageError::from)
+                .and_then(|()| self.read_visible(&request, limit))
+        };
         let data = if offset < limit && wants_records { read() } else { Ok(SliceData::Empty) };
         // The segment may have been deleted during the read. Then the result can be empty or from a later segment.
         let log_start_offset = self.local_log_start_offset();
@@ -107,7 +108,7 @@ impl Log {
     pub fn readable_end(&self, up_to: ReadLimit) -> i64 {
         match up_to {
             ReadLimit::LogEnd => self.log_end_offset(),
-            ReadLimit::Follower => self.offsets.fetchable_end(),
+            ReadLimit::Follower => self.state.offsets.fetchable_end(),
             ReadLimit::HighWatermark => self.high_watermark(),
             ReadLimit::LastStable => self.last_stable_offset(),
         }
@@ -116,45 +117,41 @@ impl Log {
     /// Returns the size of the batches before an offset since the log was opened. Returns `None` if later batches are no longer in memory.
     /// Never blocks on disk I/O.
     pub fn bytes_before(&self, offset: i64) -> Option<u64> {
-        self.tail.read().bytes_before(offset)
+        self.state.tail.read().bytes_before(offset)
     }
 
-    pub(super) fn read_below(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+    pub(crate) fn read_below(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         {
-            let tail = self.tail.read();
+            let tail = self.state.tail.read();
             if request.offset >= tail.start_offset() {
                 return Ok(read_tail(&tail, request, limit));
             }
         }
-        match self.in_segments(|| self.read_file(request, limit))? {
+        match self.segments.retry_if_replaced(|| self.segments.read_file(request, limit))? {
             Some(data) => Ok(data),
             // A running truncation can hide batches too, and the read must not skip them.
-            None => self.in_unchanged_segments(|| self.read_across_gap(request, limit)),
+            None => self.segments.repeat_until_unchanged(|| self.read_across_gap(request, limit)),
         }
     }
 
-    /// Like [`read_below`](Log::read_below). Where a reader [has failed](Pages::doubt), the result ends before the first damaged batch, and
+    /// Like [`read_below`](Log::read_below). Where a reader [has failed](crate::Pages::doubt), the result ends before the first damaged batch, and
     /// a read of that batch fails.
-    pub(super) fn read_intact(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
+    fn read_intact(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         let is_below_tail = self.is_below_tail(request.offset);
         let data = self.read_below(request, limit)?;
         let has_offset = matches!(data, SliceData::File { base_offset, .. } if base_offset <= request.offset);
         if is_below_tail && !has_offset {
-            self.in_segments(|| self.verify_gap(request.offset))?;
+            self.segments.retry_if_replaced(|| self.segments.verify_gap(request.offset))?;
         }
         match data {
             SliceData::File { pages, position, len, .. } if pages.is_doubted(&(position..position + len as u64)) => {
                 let request = ReadRequest { max_bytes: len.min(RUN_BYTES), ..*request };
-                let max_bytes = self.in_segments(|| self.intact_bytes(self.read_below(&request, limit)?))?;
+                let max_bytes =
+                    self.segments.retry_if_replaced(|| self.intact_bytes(self.read_below(&request, limit)?))?;
                 self.read_below(&ReadRequest { max_bytes, ..request }, limit)
             }
             data => Ok(data),
         }
-    }
-
-    fn verify_gap(&self, offset: i64) -> Result<(), SegmentError> {
-        let Some(segment) = self.segment_holding(offset) else { return Ok(()) };
-        segment.verify_gap(offset).inspect_err(|error| self.suspect_after(error, &segment))
     }
 
     /// Returns the size of the batches before the first damaged one. Fails if there are none.
@@ -178,122 +175,36 @@ impl Log {
     /// Continues in the tail if the segments end with a gap from compaction.
     fn read_across_gap(&self, request: &ReadRequest, limit: i64) -> Result<SliceData, StorageError> {
         loop {
-            let tail_start = self.tail.read().start_offset();
-            if let Some(data) = self.read_file(request, limit)? {
+            let tail_start = self.state.tail.read().start_offset();
+            if let Some(data) = self.segments.read_file(request, limit)? {
                 return Ok(data);
             }
             // A failed full truncation has removed segments, but not the tail.
-            if self.offsets.is_truncating_fully() {
+            if self.state.offsets.is_truncating_fully() {
                 return Ok(SliceData::Empty);
             }
             // Otherwise batches have left the tail after the search in the segments.
-            let tail = self.tail.read();
+            let tail = self.state.tail.read();
             if tail.start_offset() <= tail_start {
                 return Ok(read_tail(&tail, request, limit));
             }
         }
     }
 
-    /// Finds the range in a segment file. Returns `None` if no segment has a batch at or after the offset.
-    fn read_file(&self, request: &ReadRequest, limit: i64) -> Result<Option<SliceData>, StorageError> {
-        let mut segment = self.segment_holding(request.offset);
-        while let Some(current) = segment {
-            let found = self.find_range(&current, request, limit);
-            if let Some((range, pages)) = found.inspect_err(|error| self.suspect_after(error, &current))? {
-                let SegmentRange { position, len, base_offset, end_offset } = range;
-                let offsets = base_offset..end_offset;
-                let is_unlisted = current.findings().is_some_and(|found| found.has_unlisted_epochs);
-                let epochs = if is_unlisted { LeaderEpochs::default() } else { self.expected_epochs(&offsets) };
-                let check = self.context.suspects.watch(self, &current, BatchChecker::new(len, offsets, epochs));
-                let file = Arc::clone(&pages.file);
-                let may_have_empty_batches = current.has_empty_batches();
-                return Ok(Some(SliceData::File {
-                    file,
-                    position,
-                    len,
-                    base_offset,
-                    end_offset,
-                    may_have_empty_batches,
-                    pages,
-                    check,
-                }));
-            }
-            if current.locate(request.offset, current.size())?.is_some() {
-                return Ok(Some(SliceData::Empty));
-            }
-            if current.base_offset() > request.offset {
-                self.check_continues(&current)?;
-            }
-            segment = self.segment_after(&current);
-            segment.iter().try_for_each(|next| next.check_start())?;
-        }
-        Ok(None)
-    }
-
-    fn find_range(
-        &self,
-        segment: &Arc<Segment>,
-        request: &ReadRequest,
-        limit: i64,
-    ) -> Result<Option<(SegmentRange, Pages)>, SegmentError> {
-        let cold_reads = Arc::clone(&self.context.cold_reads);
-        let begun = cold_reads.clock.monotonic();
-        let mut pages =
-            Pages { segment: Arc::clone(segment), file: segment.log_file()?, cold_reads, search_time: Duration::ZERO };
-        pages.load_unchecked(request.offset, request.max_bytes);
-        let range = segment.range(request.offset, request.max_bytes, request.min_one_batch, limit);
-        pages.search_time = pages.cold_reads.clock.monotonic().saturating_sub(begun);
-        Ok(range.inspect_err(|error| pages.evict_damaged(error))?.map(|range| (range, pages)))
-    }
-
-    /// It is below the log start offset until retention has removed the expired segments.
-    pub(super) fn first_segment_offset(&self) -> i64 {
-        self.segments.read().first().map_or(0, |segment| segment.base_offset())
-    }
-
-    /// Returns the segment that contains an offset.
-    pub(crate) fn segment_holding(&self, offset: i64) -> Option<Arc<Segment>> {
-        let segments = self.segments.read();
-        segments.get(index_holding(&segments, offset)).cloned()
-    }
-
-    /// Returns the segment that contains an offset, and the later ones.
-    pub(crate) fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
-        let segments = self.segments.read();
-        segments[index_holding(&segments, offset)..].to_vec()
-    }
-
-    pub(super) fn segment_after(&self, segment: &Segment) -> Option<Arc<Segment>> {
-        let segments = self.segments.read();
-        let after = segments.partition_point(|known| known.base_offset() <= segment.base_offset());
-        segments.get(after).cloned()
-    }
-
     /// Returns the end of the last whole batch below an offset, or the start of the first segment if there is no such batch.
     pub(super) fn end_below(&self, offset: i64) -> Result<i64, StorageError> {
         {
-            let tail = self.tail.read();
+            let tail = self.state.tail.read();
             if offset >= tail.start_offset() {
                 return Ok(tail.since(offset).next().map_or(tail.end_offset(), |batch| batch.base_offset));
             }
         }
-        self.in_segments(|| self.stored_end_below(offset))
-    }
-
-    fn stored_end_below(&self, offset: i64) -> Result<i64, StorageError> {
-        let (segments, mut end_offset) = (self.segments.read().clone(), offset);
-        for segment in segments.iter().rev().filter(|segment| segment.base_offset() <= offset) {
-            end_offset = segment.end_below(offset)?;
-            if end_offset > segment.base_offset() || end_offset <= self.local_log_start_offset() {
-                break;
-            }
-        }
-        Ok(end_offset)
+        self.segments.retry_if_replaced(|| self.segments.end_below(offset))
     }
 
     /// Like [`read_run`](Log::read_run) for a copy of the log, which must not skip a corrupt range.
-    pub(super) fn read_whole_run(&self, offset: i64, limit: i64, load: Load) -> Result<Option<Bytes>, StorageError> {
-        self.check_whole(offset)?;
+    pub(crate) fn read_whole_run(&self, offset: i64, limit: i64, load: Load) -> Result<Option<Bytes>, StorageError> {
+        self.segments.check_whole(offset)?;
         self.load_with(self.read_below(&run_from(offset), limit)?, load)
     }
 
@@ -306,13 +217,13 @@ impl Log {
     /// Copies the batches of a read into one buffer, or returns `None` if there are none. Can block on disk I/O.
     ///
     /// # Errors
-    /// The file is unreadable, or a batch fails the [`BatchChecker`]. The segment is then a [suspect](crate::LogDir::next_suspect). A
+    /// The file is unreadable, or a batch fails the [`BatchChecker`](crate::BatchChecker). The segment is then a [suspect](crate::Scan::next_suspect). A
     /// failed disk takes the log directory offline.
     pub fn load(&self, data: SliceData) -> Result<Option<Bytes>, StorageError> {
         self.load_with(data, Load::Verified).inspect_err(|error| self.handle_disk_error(error))
     }
 
-    pub(super) fn load_with(&self, data: SliceData, load: Load) -> Result<Option<Bytes>, StorageError> {
+    pub(crate) fn load_with(&self, data: SliceData, load: Load) -> Result<Option<Bytes>, StorageError> {
         match data {
             SliceData::Empty => Ok(None),
             SliceData::Memory(batches) => Ok(Some(batches.concat().into())),
@@ -325,11 +236,23 @@ impl Log {
                     && let Err(fault) = check.feed(&bytes)
                 {
                     pages.doubt(positions);
-                    return Err(self.damage_at(base_offset, fault));
+                    return Err(self.segments.damage_at(base_offset, fault));
                 }
                 Ok(Some(bytes.into()))
             }
         }
+    }
+
+    /// Returns the offsets whose records are known to be damaged or missing, in ascending order. Can block on disk I/O.
+    pub fn corrupt_ranges(&self) -> Vec<Range<i64>> {
+        let corrupt_ranges = self.segments.damaged().flat_map(|segment| self.segments.corrupt_ranges_of(&segment));
+        let start = self.segments.first_expected_offset();
+        self.segments
+            .missing_start()
+            .into_iter()
+            .chain(corrupt_ranges)
+            .map(|range| range.offsets.start.max(start)..range.offsets.end)
+            .collect()
     }
 }
 
@@ -348,16 +271,11 @@ impl SliceData {
     }
 }
 
-pub(super) fn run_from(offset: i64) -> ReadRequest {
+pub(crate) fn run_from(offset: i64) -> ReadRequest {
     ReadRequest { offset, max_bytes: RUN_BYTES, min_one_batch: true, up_to: ReadLimit::LogEnd }
 }
 
 fn read_tail(tail: &Tail, request: &ReadRequest, limit: i64) -> SliceData {
     let batches = tail.read(request.offset, limit, request.max_bytes, request.min_one_batch);
     if batches.is_empty() { SliceData::Empty } else { SliceData::Memory(batches) }
-}
-
-/// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.
-fn index_holding(segments: &[Arc<Segment>], offset: i64) -> usize {
-    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }

@@ -40,7 +40,7 @@ impl Watchers {
         list.next_id
     }
 
-    pub(in crate::log) fn remove(&self, id: u64) {
+    fn remove(&self, id: u64) {
         let mut guard = self.list.lock();
         let Some(list) = guard.as_mut().map(Arc::make_mut) else { return };
         list.watchers.retain(|watcher| watcher.id != id);
@@ -64,7 +64,9 @@ impl Watchers {
             return;
         }
         let list = self.list.lock().clone();
-        list.iter().flat_map(|list| &list.watchers).filter(is_due).for_each(|watcher| (watcher.callback)());
+        for watcher in list.iter().flat_map(|list| &list.watchers).filter(is_due) {
+            (watcher.callback)();
+        }
     }
 }
 

@@ -10,6 +10,7 @@ use protocol::records::{BatchError, Batches, read_end_txn, verify};
 use crate::error::StorageError;
 use crate::log::append::{CheckedBatch, check_follows};
 use crate::log::read::Load;
+use crate::log::segments::LogVersion;
 use crate::log::{AppendError, Log, PendingAppend};
 
 /// The state of a log's move to another log directory.
@@ -42,14 +43,14 @@ impl Log {
     pub fn freeze(self: &Arc<Self>) -> PendingAppend {
         *self.moving.frozen.write() = true;
         let _writer = self.writer.lock();
-        self.status.set_closed(true);
+        self.state.status.set_closed(true);
         self.pending_to_end()
     }
 
     /// Accepts appends again, and calls the [watchers](Log::watch).
     pub fn thaw(&self) {
         let writer = self.writer.lock();
-        self.status.set_closed(self.is_deleted());
+        self.state.status.set_closed(self.is_deleted());
         drop(writer);
         *self.moving.frozen.write() = false;
         self.watchers.call();
@@ -73,12 +74,12 @@ impl Log {
     pub fn copy_to(&self, copy: &Arc<Log>) -> Result<usize, AppendError> {
         *self.moving.copy.lock() = Arc::downgrade(copy);
         loop {
-            let truncation_count = self.truncation_count();
+            let version = self.segments.version();
             self.empty_outdated(copy)?;
             self.truncate_diverged(copy)?;
             self.copy_base_snapshot_to(copy)?;
-            let last_deleted = self.epochs.read().last_deleted;
-            copy.epochs.write().last_deleted =
+            let last_deleted = self.state.epochs.read().last_deleted;
+            copy.state.epochs.write().last_deleted =
                 last_deleted.filter(|last| last.start_offset + 1 == copy.local_log_start_offset());
             let limit = if self.is_frozen() { self.log_end_offset() } else { self.high_watermark() };
             let offset = copy.log_end_offset();
@@ -88,27 +89,27 @@ impl Log {
                 continue;
             }
             let records = read.inspect_err(|error| self.handle_disk_error(error))?;
-            if self.truncation_count() != truncation_count {
+            if self.segments.version().was_truncated_since(version) {
                 // These records can follow others than the copy has.
                 continue;
             }
             let Some(records) = records else { return Ok(0) };
             self.flush_copied(&records).inspect_err(|error| self.handle_disk_error(error))?;
             copy.append_copy(&records)?.wait()?;
-            self.check_progress(copy, offset, truncation_count)?;
+            self.check_progress(copy, offset, version)?;
             return Ok(records.len());
         }
     }
 
     /// Returns whether a copy in another log directory has begun.
-    pub(in crate::log) fn has_copy(&self) -> bool {
+    pub(super) fn has_copy(&self) -> bool {
         self.moving.copy.lock().upgrade().is_some_and(|copy| !copy.is_deleted())
     }
 
     /// Fails if the next call would truncate and copy the batches from `offset` on again. No checksum covers the leader epoch of a batch.
-    fn check_progress(&self, copy: &Log, offset: i64, truncation_count: u64) -> Result<(), BatchError> {
+    fn check_progress(&self, copy: &Log, offset: i64, version: LogVersion) -> Result<(), BatchError> {
         let repeats = self.common_end(copy) <= offset;
-        if repeats && !self.is_truncated_since(truncation_count) && self.local_log_start_offset() <= offset {
+        if repeats && !self.segments.is_truncated_since(version) && self.local_log_start_offset() <= offset {
             return Err(BatchError::InvalidRecord("the leader epoch of a batch contradicts leader-epoch-checkpoint"));
         }
         Ok(())
@@ -117,7 +118,7 @@ impl Log {
     /// Empties the copy of a compacted log that may have been fully truncated. The copy can [lack keys](Log::truncation_loses_keys) that this log has
     /// received again, and the leader epochs do not show that. After a start, the cleaner may also not have known the copy.
     fn empty_outdated(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
-        if self.moving.take_full_truncation() && self.may_be_compacted() && !copy.is_empty() {
+        if self.moving.take_full_truncation() && self.segments.may_be_compacted() && !copy.is_empty() {
             let truncated = copy.truncate_copy_fully(self.local_log_start_offset());
             return truncated.inspect_err(|_| self.moving.note_full_truncation());
         }
@@ -152,8 +153,8 @@ impl Log {
 
     /// Returns the end of the records that a copy has in common with this log.
     fn common_end(&self, copy: &Log) -> i64 {
-        let epochs = copy.epochs.read().clone();
-        self.epochs.read().common_end(self.log_end_offset(), &epochs, copy.log_end_offset())
+        let epochs = copy.state.epochs.read().clone();
+        self.state.epochs.read().common_end(self.log_end_offset(), &epochs, copy.log_end_offset())
     }
 
     /// Returns about 1 MiB of whole batches below the high watermark from an offset on, or `None` at the end. Blocks on disk I/O.
@@ -172,12 +173,12 @@ impl Log {
     /// batch is appended.
     pub fn append_copy(self: &Arc<Self>, records: &Bytes) -> Result<PendingAppend, AppendError> {
         let mut writer = self.writer.lock();
-        self.check_usable()?;
+        self.state.check_usable()?;
         let (records, batches) =
             missing(&self.without_erased(records.clone())?, self.log_end_offset(), self.is_empty())?;
-        self.check_fits_journal(records.len())?;
-        let now_ms = self.context.host.clock.now_ms();
-        Ok(self.append_final(&mut writer, records, &batches, &self.config.load(), now_ms)?)
+        self.state.check_fits_journal(records.len())?;
+        let now_ms = self.state.context.host.clock.now_ms();
+        Ok(self.append_final(&mut writer, records, &batches, &self.state.config.load(), now_ms)?)
     }
 }
 

@@ -62,15 +62,15 @@ pub(in crate::log) struct Leadership {
 
 impl Leadership {
     /// Returns whether the replica has had a role since the log was opened.
-    pub(in crate::log) fn is_known(self) -> bool {
+    pub(super) fn is_known(self) -> bool {
         self.current.is_some()
     }
 
-    pub(in crate::log) fn epoch(self) -> Option<i32> {
+    pub(super) fn epoch(self) -> Option<i32> {
         self.current.map(|(_, epoch)| epoch)
     }
 
-    pub(in crate::log) fn is_follower(self) -> bool {
+    pub(super) fn is_follower(self) -> bool {
         self.current.is_some_and(|(role, _)| role == Role::Follower)
     }
 
@@ -90,7 +90,7 @@ impl Leadership {
     }
 
     /// Starts a role. Fails if the leader epoch is older than the current one.
-    pub(in crate::log) fn begin(&mut self, role: Role, epoch: i32) -> Result<(), LeadershipError> {
+    pub(super) fn begin(&mut self, role: Role, epoch: i32) -> Result<(), LeadershipError> {
         if let Some((_, current)) = self.current.filter(|(_, current)| epoch < *current) {
             return Err(LeadershipError::OldEpoch { epoch, current });
         }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use protocol::Uuid;
 
-pub(crate) use compaction::Inactive;
 pub(super) use copy::MoveState;
 pub use leadership::LeadershipError;
 pub(super) use leadership::{Leadership, Role};
@@ -24,7 +23,9 @@ impl Log {
     /// `OldEpoch` if the log has a newer leader epoch. `Truncating` if a truncation is running or has failed. The log keeps its role.
     pub fn become_leader(self: &Arc<Self>, leader_epoch: i32) -> Result<(), LeadershipError> {
         // No other replica can restore missing first segments.
-        self.missing_start().inspect(|range| self.raise_start(range.offsets.end));
+        if let Some(missing) = self.segments.missing_start() {
+            self.state.raise_start(missing.offsets.end);
+        }
         self.set_all_in_sync(true);
         self.lead(leader_epoch, false)
     }
@@ -46,24 +47,17 @@ impl Log {
         }
         let is_new_epoch = writer.leadership.led_epoch() != Some(leader_epoch);
         writer.leadership.begin(Role::Leader, leader_epoch)?;
-        self.status.note_role();
+        self.state.status.note_role();
         if is_new_epoch {
             writer.routing.expire_note();
             writer.producers.allow_searches();
         }
         let high_watermark = self.high_watermark();
-        self.begin_epoch(leader_epoch);
-        self.offsets.set_replicated_end(replicated_end);
+        self.state.begin_epoch(leader_epoch);
+        self.state.offsets.set_replicated_end(replicated_end);
         drop(writer);
         self.announce_if_above(high_watermark);
         Ok(())
-    }
-
-    /// Starts a new leader epoch at the log end offset. The caller holds `writer`.
-    pub(super) fn begin_epoch(&self, leader_epoch: i32) {
-        if self.latest_epoch().is_none_or(|latest| latest < leader_epoch) {
-            self.epochs.write().assign(leader_epoch, self.log_end_offset());
-        }
     }
 
     /// Rejects appends of clients from now on. In this leader epoch, only [`append_fetched`](Log::append_fetched) and truncations change
@@ -75,9 +69,9 @@ impl Log {
         let mut writer = self.writer.lock();
         let high_watermark = self.high_watermark_of(&writer);
         writer.leadership.begin(Role::Follower, leader_epoch)?;
-        self.status.note_role();
-        self.offsets.set_replicated_end(Some(high_watermark));
-        self.status.set_has_consumers(false);
+        self.state.status.note_role();
+        self.state.offsets.set_replicated_end(Some(high_watermark));
+        self.state.status.set_has_consumers(false);
         Ok(())
     }
 
@@ -88,17 +82,17 @@ impl Log {
 
     /// Lets a follower keep its newest batches in memory like a leader, until its leader epoch ends.
     pub fn note_consumer(&self) {
-        self.status.set_has_consumers(true);
+        self.state.status.set_has_consumers(true);
     }
 
     /// Whether a consumer has read from this follower in its leader epoch (KIP-392).
     pub fn has_consumers(&self) -> bool {
-        self.status.has_consumers()
+        self.state.status.has_consumers()
     }
 
     /// The metadata log does not count, because its own node reads it in each role.
-    pub(crate) fn is_follower(&self) -> bool {
-        self.id.topic_id != Uuid::METADATA_TOPIC_ID && self.writer.lock().leadership.is_follower()
+    pub(super) fn is_follower(&self) -> bool {
+        self.state.id.topic_id != Uuid::METADATA_TOPIC_ID && self.writer.lock().leadership.is_follower()
     }
 
     /// Moves a follower to this leader epoch, so that no truncation of an earlier epoch can begin. Returns whether a truncation has begun
@@ -117,7 +111,7 @@ impl Log {
         if writer.leadership.is_known() {
             return self.high_watermark();
         }
-        let stored = self.context.stored_high_watermark(&self.id.topic_partition());
+        let stored = self.state.context.stored_high_watermark(&self.state.id.topic_partition());
         stored.min(self.acknowledged_end()).max(self.local_log_start_offset())
     }
 
@@ -125,14 +119,19 @@ impl Log {
     /// stored.
     pub fn raise_high_watermark(self: &Arc<Self>, offset: i64) {
         let high_watermark = self.high_watermark();
-        self.offsets.raise_replicated_end(offset);
+        self.state.offsets.raise_replicated_end(offset);
         self.announce_if_above(high_watermark);
     }
 
     fn announce_if_above(self: &Arc<Self>, high_watermark: i64) {
         if self.high_watermark() > high_watermark {
             self.announce_high_watermark();
-            self.context.announcer.announce();
+            self.state.context.announcer.announce();
         }
+    }
+
+    /// Returns the leader epoch if this replica is the leader.
+    pub(crate) fn led_epoch(&self) -> Option<i32> {
+        self.writer.lock().leadership.led_epoch()
     }
 }

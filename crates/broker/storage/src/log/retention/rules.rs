@@ -58,12 +58,12 @@ pub(crate) struct Expired {
 }
 
 impl Expired {
-    pub(crate) fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.below_start + self.by_size + self.by_age
     }
 
     /// Keeps the segments that end above an offset, because the tier lacks their records.
-    pub(crate) fn below(self, segments: &[SegmentExtent], end_offset: i64) -> Expired {
+    pub(super) fn below(self, segments: &[SegmentExtent], end_offset: i64) -> Expired {
         let allowed = segments[self.below_start..].partition_point(|segment| segment.end_offset <= end_offset);
         let by_size = self.by_size.min(allowed);
         Expired { by_size, by_age: self.by_age.min(allowed - by_size), ..self }

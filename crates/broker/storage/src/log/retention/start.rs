@@ -23,7 +23,7 @@ impl Log {
     /// # Errors
     /// `Refused`, as there.
     pub fn requested_start(&self, offset: i64) -> Result<i64, DeletionError> {
-        let config = self.config.load();
+        let config = self.state.config.load();
         Ok(requested_start(offset, config.compacted && !config.retention.delete, self.high_watermark())?)
     }
 
@@ -44,44 +44,23 @@ impl Log {
     /// A refusal if the journal cannot store the offset, or a disk error. The offset can have advanced although its segments remain. The
     /// next call removes them.
     pub fn advance_log_start(self: &Arc<Self>, offset: i64) -> Result<(), StorageError> {
-        let named = self.partition_dir.disk.sync_dir(&self.context.dir);
-        named.map_err(|source| StorageError::io(&self.context.dir, source))?;
+        let named = self.segments.partition_dir().disk.sync_dir(&self.state.context.dir);
+        named.map_err(|source| StorageError::io(&self.state.context.dir, source))?;
         if let Some(lsn) = self.submit_start(offset)? {
-            self.context.journal.wait_durable(lsn)?;
+            self.state.context.journal.wait_durable(lsn)?;
         }
         self.drop_segments_below_start().map(drop)
     }
 
     /// Writes a new log start offset to the journal. Limits it to the high watermark, which a truncation can have lowered.
-    pub(in crate::log) fn submit_start(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, StorageError> {
+    pub(super) fn submit_start(self: &Arc<Self>, offset: i64) -> Result<Option<Lsn>, StorageError> {
         // No truncation may begin until the entry is queued.
         let mut writer = self.writer.lock();
-        let offset = self.check_start(offset.min(self.high_watermark()))?;
+        let offset = self.state.check_start(offset.min(self.high_watermark()))?;
         if self.local_log_start_offset() >= offset {
             return Ok(None);
         }
-        writer.last_start = Some(self.context.journal.submit(self.entry(EntryKind::Start, offset))?);
+        writer.last_start = Some(self.state.context.journal.submit(self.entry(EntryKind::Start, offset))?);
         Ok(writer.last_start)
-    }
-
-    /// Returns the log start offset that is possible now. A log that lost appends on a full disk must still be able to advance it, because
-    /// that frees space.
-    fn check_start(&self, offset: i64) -> Result<i64, StorageError> {
-        match self.check_usable() {
-            Err(error)
-                if error.is_closed() || self.is_truncating() || self.context.journal.disk_full_error().is_none() =>
-            {
-                Err(error)
-            }
-            Err(_) => Ok(offset.min(self.durable_end_offset())),
-            Ok(()) => Ok(offset),
-        }
-    }
-
-    /// Advances the log start offset, unless it is already higher.
-    pub(in crate::log) fn raise_start(&self, offset: i64) {
-        if self.offsets.raise_log_start(offset) {
-            self.epochs.write().truncate_from_start(offset);
-        }
     }
 }

@@ -3,44 +3,35 @@
 //! The producer state at that offset cannot be rebuilt from the local records. A log that starts again there takes it from a *base
 //! producer snapshot*, which a full truncation keeps. Recovery repeats the truncation, so the snapshot stays while the journal has that entry.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
 
 use crate::error::StorageError;
-use crate::files::producer_snapshot::{self, ProducerEntry};
+use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::{load_whole, names, store_whole};
-use crate::log::producer_state::snapshot_path;
+use crate::log::producer_state::{load_history, lose_history};
+use crate::log::segments::snapshot_path;
 use crate::log::{AppendError, Log};
 use crate::producers::Producers;
+use crate::segment::Segment;
 
-/// What the metadata allows retention to delete. Both offsets are 0 after a start.
-#[derive(Default)]
-pub(in crate::log) struct TierBounds {
-    start: AtomicI64,
-    stored_end: AtomicI64,
+/// The part of a segment from some offset on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SegmentPart {
+    /// Exclusive.
+    pub end_offset: i64,
+    /// The size of the part's batches.
+    pub bytes: u64,
+    /// Of the whole segment, in milliseconds. The time of the last write if no record has a timestamp.
+    pub largest_timestamp: i64,
 }
 
 impl Log {
     /// Lets retention delete all committed records below `start`, and those below `stored_end` by
     /// [`local_retention`](crate::LogConfig::local_retention). The caller has checked that the tier has the latter records of this log.
     pub fn set_tier(&self, start: i64, stored_end: i64) {
-        self.tier.start.store(start, Ordering::Release);
-        self.tier.stored_end.store(stored_end, Ordering::Release);
-        self.context.work.disk_may_have_space();
-    }
-
-    pub(in crate::log) fn tier_start(&self) -> i64 {
-        self.tier.start.load(Ordering::Acquire)
-    }
-
-    pub(in crate::log) fn stored_end(&self) -> i64 {
-        self.tier.stored_end.load(Ordering::Acquire)
-    }
-
-    /// Returns the leader epoch of an offset, according to the list of epochs.
-    pub fn listed_epoch(&self, offset: i64) -> Option<i32> {
-        self.epochs.read().epoch_at(offset)
+        self.state.tier.set(start, stored_end);
+        self.state.context.work.disk_may_have_space();
     }
 
     fn base_snapshot_path(&self, offset: i64) -> PathBuf {
@@ -58,7 +49,7 @@ impl Log {
             producers = self.rebuild_producers(offset)?;
         }
         let mut producers = Producers::from_snapshot(&producers.to_base_snapshot(offset));
-        producers.add_history(&self.partition_dir.load_history(offset));
+        producers.add_history(&load_history(self.segments.partition_dir(), offset));
         Ok(producers.to_base_snapshot(offset))
     }
 
@@ -67,7 +58,7 @@ impl Log {
     /// # Errors
     /// A disk error. The records stay unchanged.
     pub fn store_base_snapshot(&self, offset: i64, producers: Vec<ProducerEntry>) -> Result<(), StorageError> {
-        self.store_producers(&self.base_snapshot_path(offset), producers)
+        self.segments.store_producers(&self.base_snapshot_path(offset), producers)
     }
 
     /// Like [`store_base_snapshot`](Log::store_base_snapshot), for a follower whose leader has deleted the records below `offset`.
@@ -86,51 +77,29 @@ impl Log {
         Err(error)
     }
 
-    pub(in crate::log) fn store_producers(
-        &self,
-        path: &Path,
-        producers: Vec<ProducerEntry>,
-    ) -> Result<(), StorageError> {
-        let bytes = producer_snapshot::encode(producers, self.partition_dir.snapshot_fingerprint());
-        let store = || -> Result<(), StorageError> {
-            let mut state = self.destage.lock();
-            // A new log can have the same directory.
-            if self.is_deleted() {
-                return Err(StorageError::Closed);
-            }
-            // The journal would restore the directory of a new log, but not the snapshot in it.
-            self.flush_new_names(&mut state)?;
-            Ok(store_whole(&*self.partition_dir.disk, path, &bytes)?)
-        };
-        match store() {
-            Err(error) if error.is_disk_full() && self.context.free_space_for_small_file() => store(),
-            stored => stored,
-        }
-    }
-
     /// Returns the producers of a log that has just started again. With a base snapshot, it leaves the same files as the expiry of all records:
     /// an empty segment and its snapshot.
     pub(in crate::log) fn restore_base_snapshot(&self, offset: i64) -> Result<Producers, StorageError> {
-        let disk = &*self.partition_dir.disk;
+        let disk = &*self.segments.partition_dir().disk;
         let Some(snapshot) = load_whole(disk, &self.base_snapshot_path(offset))? else {
             return Ok(Producers::default());
         };
-        self.create_first_segment()?;
-        self.destage.lock().finished = false;
-        store_whole(disk, &snapshot_path(&self.partition_dir, offset), &snapshot)?;
+        self.segments.create_first_segment()?;
+        self.segments.set_finished(false);
+        store_whole(disk, &snapshot_path(self.segments.partition_dir(), offset), &snapshot)?;
         self.rebuild_producers(offset)
     }
 
     /// Gives an empty copy in another log directory the producers of the records below its start.
     pub(in crate::log) fn copy_base_snapshot_to(&self, copy: &Arc<Log>) -> Result<(), AppendError> {
         if self.lacks_history() && !copy.lacks_history() {
-            copy.partition_dir.lose_history();
+            lose_history(copy.segments.partition_dir());
         }
         let offset = copy.local_log_start_offset();
         if offset == 0 || !copy.is_empty() || copy.producer_count() > 0 {
             return Ok(());
         }
-        let is_tiered = self.config.load().local_retention.is_some();
+        let is_tiered = self.state.config.load().local_retention.is_some();
         let snapshot =
             if is_tiered { self.rebuild_producers(offset)?.to_full_snapshot() } else { self.base_snapshot_at(offset)? };
         if snapshot.is_empty() {
@@ -143,13 +112,13 @@ impl Log {
     /// Restores the snapshot at the next local start, because a crash removes the newest snapshots. No batch can restore it later.
     pub(in crate::log) fn keep_producers_at(&self, offset: i64) -> Result<(), StorageError> {
         // The start of a follower rises before its retention removes the segments.
-        let is_later_segment = self.segments.read().iter().skip(1).any(|segment| segment.base_offset() == offset);
+        let is_later_segment = self.segments.base_offsets().into_iter().skip(1).any(|base| base == offset);
         let removes_batches = is_later_segment || offset > self.local_log_start_offset();
-        if !removes_batches || self.partition_dir.load_snapshot(offset).is_some() {
+        if !removes_batches || self.segments.partition_dir().load_snapshot(offset).is_some() {
             return Ok(());
         }
         let producers = self.rebuild_producers(offset)?.to_full_snapshot();
-        self.store_producers(&snapshot_path(&self.partition_dir, offset), producers)
+        self.segments.store_producers(&snapshot_path(self.segments.partition_dir(), offset), producers)
     }
 
     /// Raises the local start past the [corrupt ranges](Log::corrupt_ranges) whose records the tier has. Blocks on disk I/O.
@@ -157,11 +126,44 @@ impl Log {
     /// # Errors
     /// Those of [`advance_log_start`](Log::advance_log_start).
     pub fn skip_tiered_corrupt_ranges(self: &Arc<Self>) -> Result<(), StorageError> {
-        let stored_end = self.stored_end();
+        let stored_end = self.state.tier.stored_end();
         let Some(range) = self.corrupt_ranges().into_iter().rfind(|range| range.start < stored_end) else {
             return Ok(());
         };
-        let next_segment = self.segments.read().iter().map(|it| it.base_offset()).find(|base| *base >= range.end);
+        let next_segment = self.segments.base_offsets().into_iter().find(|base| *base >= range.end);
         self.advance_log_start(next_segment.map_or(stored_end, |base| base.min(stored_end)))
     }
+
+    /// Describes the segments from an offset on. The last part is the active segment, whose size includes the batches in memory.
+    /// Blocks on disk I/O.
+    ///
+    /// # Errors
+    /// A file is unreadable.
+    pub fn parts_from(&self, offset: i64) -> Result<Vec<SegmentPart>, StorageError> {
+        self.segments.retry_if_replaced(|| {
+            let segments = self.segments.since(offset);
+            let parts = segments.iter().map(|segment| segment.borrow_file(|| part_of(segment, offset)));
+            let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
+            for (part, next) in parts.iter_mut().zip(segments.iter().skip(1)) {
+                part.end_offset = next.base_offset();
+            }
+            if let Some(active) = parts.last_mut() {
+                let tail = self.state.tail.read();
+                active.bytes += tail.since(active.end_offset.max(offset)).map(|it| it.bytes.len() as u64).sum::<u64>();
+            }
+            Ok(parts)
+        })
+    }
+}
+
+fn part_of(segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> {
+    let (size, end_offset) = segment.extent();
+    let position = match (offset > segment.base_offset()).then(|| segment.locate(offset, size)) {
+        Some(Ok(first)) => first.map_or(size, |first| first.position),
+        // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
+        Some(Err(_)) => size.saturating_sub(1),
+        None => 0,
+    };
+    let largest_timestamp = if size == 0 { -1 } else { segment.largest_timestamp()? };
+    Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp })
 }

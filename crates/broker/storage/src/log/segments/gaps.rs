@@ -11,7 +11,7 @@ use protocol::records::BatchHeader;
 use crate::log::state::TailBatch;
 
 /// The distance between two boundaries. A batch has fewer offsets.
-pub(in crate::log) const BOUNDARY_OFFSETS: i64 = 1 << 30;
+pub(crate) const BOUNDARY_OFFSETS: i64 = 1 << 30;
 
 /// Returns whether there is a boundary between the base offsets of two segments.
 pub(in crate::log) fn crosses_boundary(base_offset: i64, next_base_offset: i64) -> bool {

@@ -1,41 +1,128 @@
-//! The segments of a log.
+//! Questions about the list of segments. None of them waits for the file lock.
 
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use host::threads::RwLock;
-
+use super::LogSegments;
 use crate::segment::Segment;
 
-/// The segments in the order of their offsets.
-pub(in crate::log) struct SegmentList {
-    list: RwLock<Vec<Arc<Segment>>>,
-    replacements: AtomicU64,
+/// An inactive segment, and the base offset of the next one.
+pub(crate) type Inactive = (Arc<Segment>, i64);
+
+impl LogSegments {
+    /// Returns the number of segments.
+    pub fn count(&self) -> usize {
+        self.list.read().len()
+    }
+
+    /// Returns the base offsets and sizes of the segments, in order.
+    pub fn sizes(&self) -> Vec<(i64, u64)> {
+        self.list.read().iter().map(|segment| (segment.base_offset(), segment.size())).collect()
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<Segment>> {
+        self.list.read().clone()
+    }
+
+    /// Returns the last segment. A new log has none until its first write.
+    pub(in crate::log) fn active(&self) -> Option<Arc<Segment>> {
+        self.list.read().last().cloned()
+    }
+
+    pub(in crate::log) fn base_offsets(&self) -> Vec<i64> {
+        self.list.read().iter().map(|segment| segment.base_offset()).collect()
+    }
+
+    /// Returns all segments except the active one.
+    pub(crate) fn inactive(&self) -> Vec<Inactive> {
+        let segments = self.list.read();
+        segments.windows(2).map(|pair| (pair[0].clone(), pair[1].base_offset())).collect()
+    }
+
+    /// It is below the log start offset until retention has removed the expired segments.
+    pub(in crate::log) fn first_base_offset(&self) -> i64 {
+        self.list.read().first().map_or(0, |segment| segment.base_offset())
+    }
+
+    /// A follower can start within a batch. Until that batch is written, its first records lie below the empty first segment.
+    pub(crate) fn first_stored_offset(&self) -> i64 {
+        let unwritten =
+            self.state.tail.read().since(self.state.offsets.destaged_end()).next().map(|batch| batch.base_offset);
+        self.first_base_offset().min(unwritten.unwrap_or(i64::MAX))
+    }
+
+    /// Returns the segment that contains an offset.
+    pub(crate) fn holding(&self, offset: i64) -> Option<Arc<Segment>> {
+        let segments = self.list.read();
+        segments.get(index_holding(&segments, offset)).cloned()
+    }
+
+    /// Returns the segment that contains an offset, and the later ones.
+    pub(crate) fn since(&self, offset: i64) -> Vec<Arc<Segment>> {
+        let segments = self.list.read();
+        segments[index_holding(&segments, offset)..].to_vec()
+    }
+
+    pub(crate) fn after(&self, segment: &Segment) -> Option<Arc<Segment>> {
+        let segments = self.list.read();
+        let after = segments.partition_point(|known| known.base_offset() <= segment.base_offset());
+        segments.get(after).cloned()
+    }
+
+    /// Returns the offset at which the next segment starts, or else the end of the batches.
+    pub(crate) fn end_of(&self, segment: &Segment) -> i64 {
+        self.after(segment).map_or_else(|| segment.next_offset(), |next| next.base_offset())
+    }
+
+    /// Returns the positions of these segments in the list, or `None` if the list has changed.
+    pub(super) fn position_of(&self, originals: &[Arc<Segment>]) -> Option<std::ops::Range<usize>> {
+        let segments = self.list.read();
+        let first = originals.first()?;
+        let first = segments.iter().position(|known| Arc::ptr_eq(known, first))?;
+        let position = first..first + originals.len();
+        let there = segments.get(position.clone())?;
+        there.iter().zip(originals).all(|(known, original)| Arc::ptr_eq(known, original)).then_some(position)
+    }
+
+    /// Returns the size of the segments, and of the batches that still wait for them in the tail.
+    pub(in crate::log) fn size_with_unwritten(&self) -> u64 {
+        let (written, end_offset) = self.extent();
+        let unwritten: usize = self.state.tail.read().since(end_offset).map(|batch| batch.bytes.len()).sum();
+        written + unwritten as u64
+    }
+
+    /// Returns the size of the segments and their end offset. Both are read together, so that a batch moving to a segment is not counted
+    /// twice.
+    fn extent(&self) -> (u64, i64) {
+        let segments = self.list.read();
+        segments
+            .iter()
+            .map(|segment| segment.extent())
+            .fold((0, i64::MIN), |(bytes, _), (size, end)| (bytes + size, end))
+    }
+
+    /// Returns the largest timestamp of the last segment that has one in memory.
+    pub(in crate::log) fn newest_timestamp(&self) -> Option<i64> {
+        self.list.read().iter().rev().find_map(|segment| segment.known_max_timestamp())
+    }
+
+    /// Reads the newest timestamp if the active segment is empty, as after an erasure or a repair. Blocks on disk I/O.
+    pub(in crate::log) fn load_newest_timestamp(&self) {
+        let last = self.list.read().iter().rfind(|segment| segment.size() > 0).cloned();
+        if let Some(sealed) = last.filter(|segment| !segment.is_writable()) {
+            // After an error, the timestamp stays unknown.
+            let _ = sealed.max_timestamp();
+        }
+    }
+
+    /// Closes all files. The next use opens them again.
+    pub(in crate::log) fn release_files(&self) {
+        for segment in self.list.read().iter() {
+            segment.release_file();
+        }
+    }
 }
 
-impl SegmentList {
-    pub(in crate::log) fn new(segments: Vec<Arc<Segment>>) -> SegmentList {
-        SegmentList { list: RwLock::new(segments), replacements: AtomicU64::new(0) }
-    }
-
-    pub(in crate::log) fn read(&self) -> impl Deref<Target = Vec<Arc<Segment>>> {
-        self.list.read()
-    }
-
-    /// The caller holds `destage`.
-    pub(in crate::log) fn write(&self) -> impl DerefMut<Target = Vec<Arc<Segment>>> {
-        self.list.write()
-    }
-
-    /// Returns how often compaction or a truncation has replaced segments. A reader that misses a file tries again if this has changed.
-    /// The verification of the producer state counts too, because it replaces the transactions.
-    pub(in crate::log) fn replacements(&self) -> u64 {
-        self.replacements.load(Ordering::Acquire)
-    }
-
-    /// The caller holds `destage`.
-    pub(in crate::log) fn count_replacement(&self) {
-        self.replacements.fetch_add(1, Ordering::AcqRel);
-    }
+/// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.
+fn index_holding(segments: &[Arc<Segment>], offset: i64) -> usize {
+    segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)
 }

@@ -22,7 +22,7 @@ pub(crate) struct Growth {
 impl Growth {
     /// Returns how many bytes to reserve after the last batch when the previous reserve is used up: at most as many as the segment contains,
     /// and at most `ahead_bytes_max`.
-    pub(crate) fn ahead_bytes(self, ahead_bytes_max: u64) -> u64 {
+    pub(super) fn ahead_bytes(self, ahead_bytes_max: u64) -> u64 {
         if self.recent_bytes == 0 {
             return 0;
         }
@@ -32,7 +32,7 @@ impl Growth {
 
     /// Returns the new size of a reserve at a checkpoint, or `None` if it stays as it is. It shrinks if more than half of it is not useful, so
     /// that a steady load never frees space that it needs again.
-    pub(crate) fn shrunk_ahead_bytes(self, reserved_bytes: u64, ahead_bytes_max: u64) -> Option<u64> {
+    pub(super) fn shrunk_ahead_bytes(self, reserved_bytes: u64, ahead_bytes_max: u64) -> Option<u64> {
         let useful = self.ahead_bytes(ahead_bytes_max);
         (reserved_bytes > 2 * useful).then_some(useful)
     }

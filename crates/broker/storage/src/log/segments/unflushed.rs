@@ -10,42 +10,51 @@ use std::path::PathBuf;
 
 use host::{DirEntry, OpenMode};
 
-use super::destage::DestageState;
+use super::{LockedSegments, LogSegments};
 use crate::error::StorageError;
 use crate::files::names;
-use crate::log::Log;
 
 /// Returns the offsets of the marks among the files.
 pub(in crate::log) fn unflushed_ends(entries: &[DirEntry]) -> impl Iterator<Item = i64> {
     entries.iter().filter_map(|entry| names::offset_in(&entry.name, names::UNFLUSHED))
 }
 
-impl Log {
+impl LogSegments {
+    /// Takes over the marks among the files that a start has found, and removes the outdated ones.
+    pub(in crate::log) fn load_marks(&self, entries: &[DirEntry]) -> Result<(), StorageError> {
+        self.lock().destage.unflushed_ends = unflushed_ends(entries).collect();
+        self.lock().remove_marks(self.state.offsets.recovery_point())
+    }
+}
+
+impl LockedSegments<'_> {
     /// Marks the segment that ends at an offset. Call this before the next segment is created.
-    pub(in crate::log) fn mark_unflushed(&self, state: &mut DestageState, end_offset: i64) -> Result<(), StorageError> {
+    pub(super) fn mark_unflushed(&mut self, end_offset: i64) -> Result<(), StorageError> {
         let path = self.mark_path(end_offset);
-        self.partition_dir.disk.open(&path, OpenMode::ReadWrite).map_err(|source| StorageError::io(&path, source))?;
-        state.unflushed_ends.push(end_offset);
+        self.segments
+            .partition_dir
+            .disk
+            .open(&path, OpenMode::ReadWrite)
+            .map_err(|source| StorageError::io(&path, source))?;
+        self.destage.unflushed_ends.push(end_offset);
         Ok(())
     }
 
     /// Removes the marks up to a recovery point, before compaction can change their segments.
-    pub(in crate::log) fn remove_marks(
-        &self,
-        state: &mut DestageState,
-        recovery_point: i64,
-    ) -> Result<(), StorageError> {
-        for path in state.unflushed_ends.iter().filter(|end| **end <= recovery_point).map(|end| self.mark_path(*end)) {
-            match self.partition_dir.disk.remove_file(&path) {
+    pub(super) fn remove_marks(&mut self, recovery_point: i64) -> Result<(), StorageError> {
+        for path in
+            self.destage.unflushed_ends.iter().filter(|end| **end <= recovery_point).map(|end| self.mark_path(*end))
+        {
+            match self.segments.partition_dir.disk.remove_file(&path) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 removed => removed.map_err(|source| StorageError::io(&path, source))?,
             }
         }
-        state.unflushed_ends.retain(|end| *end > recovery_point);
+        self.destage.unflushed_ends.retain(|end| *end > recovery_point);
         Ok(())
     }
 
     fn mark_path(&self, end_offset: i64) -> PathBuf {
-        self.partition_dir.path.join(names::of_offset(end_offset, names::UNFLUSHED))
+        self.segments.partition_dir.path.join(names::of_offset(end_offset, names::UNFLUSHED))
     }
 }

@@ -17,10 +17,6 @@ pub(in crate::log) struct Backlog {
     pub(in crate::log) checkpoint: Queued,
     /// The watchers will be called soon.
     pub(in crate::log) announcement: Queued,
-    /// The cleaner, a repair or an erasure is writing new segments.
-    pub(in crate::log) rewrite: Queued,
-    /// The next start will complete a failed replacement of segments.
-    pub(in crate::log) replacement: Queued,
 }
 
 impl Backlog {

@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 use protocol::compression::Compressor;
 use protocol::records::{ClientRules, TimestampType};
 
-use crate::cleaner::CompactionRules;
 use crate::log::RetentionRules;
 use crate::segment::RollRules;
 
@@ -82,7 +81,7 @@ impl Default for LogConfig {
 
 impl LogConfig {
     /// Returns the validation rules for records from clients.
-    pub(crate) fn client_rules(&self) -> ClientRules {
+    pub(in crate::log) fn client_rules(&self) -> ClientRules {
         ClientRules {
             compacted: self.compacted,
             timestamp_type: self.timestamp_type,
@@ -95,7 +94,7 @@ impl LogConfig {
     }
 
     /// Returns the settings that limit a segment. `draw` is a random number for the jitter.
-    pub(crate) fn roll_rules(&self, draw: u64) -> RollRules {
+    pub(in crate::log) fn roll_rules(&self, draw: u64) -> RollRules {
         let jitter_ms = match u64::try_from(self.segment_jitter_ms.min(self.segment_ms)) {
             Ok(jitter_max) if jitter_max > 0 => (draw % jitter_max) as i64,
             _ => 0,
@@ -113,6 +112,31 @@ impl LogConfig {
     fn segment_ms_max(&self) -> i64 {
         let lag_ms = self.compaction.max_compaction_lag_ms;
         if self.compacted && lag_ms > 0 { self.segment_ms.min(lag_ms) } else { self.segment_ms }
+    }
+}
+
+/// The compaction settings of a topic.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct CompactionRules {
+    /// `delete.retention.ms`: how long tombstones and markers are kept at least, in milliseconds.
+    pub delete_retention_ms: i64,
+    /// `min.cleanable.dirty.ratio`: the smallest ratio of dirty bytes at which a log is cleaned.
+    pub min_cleanable_dirty_ratio: f64,
+    /// `min.compaction.lag.ms`: how long a record stays uncompacted at least.
+    pub min_compaction_lag_ms: i64,
+    /// `max.compaction.lag.ms`: how long a record can wait for compaction.
+    pub max_compaction_lag_ms: i64,
+}
+
+impl Default for CompactionRules {
+    /// Returns Kafka's defaults.
+    fn default() -> CompactionRules {
+        CompactionRules {
+            delete_retention_ms: 24 * 60 * 60 * 1000,
+            min_cleanable_dirty_ratio: 0.5,
+            min_compaction_lag_ms: 0,
+            max_compaction_lag_ms: i64::MAX,
+        }
     }
 }
 

@@ -1,13 +1,206 @@
-//! The parts of a log that are in memory.
+//! What a log knows without the disk: its newest batches, its offsets, its leader epochs and its settings.
 
+mod aborted;
 mod backlog;
 mod config;
 mod offsets;
 mod status;
 mod tail;
+mod tier_bounds;
 
+use std::ops::Range;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use host::threads::RwLock;
+use protocol::Uuid;
+use protocol::records::BatchHeader;
+
+pub(super) use aborted::RecentlyAborted;
 pub(super) use backlog::Backlog;
-pub use config::{DECOMPRESSED_BYTES_MAX, LogConfig};
+pub use config::{CompactionRules, DECOMPRESSED_BYTES_MAX, LogConfig};
 pub(super) use offsets::LogOffsets;
 pub(super) use status::Status;
 pub(super) use tail::{Tail, TailBatch};
+pub(super) use tier_bounds::TierBounds;
+
+use super::{AppendError, Log};
+use crate::context::Context;
+use crate::error::StorageError;
+use crate::files::TopicIdPartition;
+use crate::files::leader_epochs::LeaderEpochs;
+
+/// The memory that the appends, the reads and the [segments](crate::LogSegments) of a log share. A reader uses it
+/// without the lock of the writer or of the files.
+pub(super) struct LogState {
+    pub(super) id: TopicIdPartition,
+    pub(super) context: Arc<Context<Log>>,
+    pub(super) config: ArcSwap<LogConfig>,
+    pub(super) tier: TierBounds,
+    pub(super) epochs: RwLock<LeaderEpochs>,
+    pub(super) tail: RwLock<Tail>,
+    pub(super) offsets: LogOffsets,
+    pub(super) aborted: RecentlyAborted,
+    pub(super) status: Status,
+    pub(super) backlog: Backlog,
+}
+
+/// What the log accepts.
+impl LogState {
+    pub(super) fn check_usable(&self) -> Result<(), StorageError> {
+        self.check_intact()?;
+        self.check_not_truncating()
+    }
+
+    pub(super) fn check_not_truncating(&self) -> Result<(), StorageError> {
+        if self.offsets.is_truncating() {
+            return Err(StorageError::Truncating);
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_intact(&self) -> Result<(), StorageError> {
+        if self.status.is_closed() {
+            return Err(StorageError::Closed);
+        }
+        if self.status.is_broken() {
+            let journal = &self.context.journal;
+            let failure = journal.failure().or_else(|| journal.disk_full_error());
+            return Err(failure.unwrap_or(StorageError::Failing("appends were lost".into())));
+        }
+        Ok(())
+    }
+
+    /// Returns an error if the disk is full. The metadata log can use the journal's reserve, because it contains deletions and settings.
+    pub(super) fn check_disk_space(&self) -> Result<(), StorageError> {
+        let disk_full = self.context.journal.disk_full_error().filter(|_| !self.is_metadata_log());
+        disk_full.map_or(Ok(()), Err)
+    }
+
+    pub(super) fn check_fits_journal(&self, size: usize) -> Result<(), AppendError> {
+        let journal = &self.context.journal;
+        let size_max = journal.records_bytes_max();
+        if size > size_max {
+            return Err(AppendError::LargerThanJournal { size, size_max });
+        }
+        Ok(())
+    }
+
+    /// Returns the log start offset that is possible now. A log that lost appends on a full disk must still be able to advance it, because
+    /// that frees space.
+    pub(super) fn check_start(&self, offset: i64) -> Result<i64, StorageError> {
+        match self.check_usable() {
+            Err(error)
+                if error.is_closed()
+                    || self.offsets.is_truncating()
+                    || self.context.journal.disk_full_error().is_none() =>
+            {
+                Err(error)
+            }
+            Err(_) => Ok(offset.min(self.offsets.durable_end())),
+            Ok(()) => Ok(offset),
+        }
+    }
+
+    /// Returns why appends are lost.
+    pub(super) fn failure(&self) -> StorageError {
+        if self.status.is_deleted() {
+            return StorageError::Closed;
+        }
+        self.context.failure().unwrap_or(StorageError::Failing("appends were lost".into()))
+    }
+
+    /// Returns whether the journal must contain all records. The metadata log can use the journal's reserve on a full disk.
+    pub(super) fn must_use_journal(&self) -> bool {
+        self.is_metadata_log() || self.status.journal_until() > self.context.journal.released()
+    }
+
+    pub(super) fn is_metadata_log(&self) -> bool {
+        self.id.topic_id == Uuid::METADATA_TOPIC_ID
+    }
+}
+
+/// The tail, whose memory counts against the budget of the log directory.
+impl LogState {
+    pub(super) fn push(&self, batches: Vec<TailBatch>) {
+        let mut tail = self.tail.write();
+        for batch in batches {
+            let arrival = self.context.budget.take(batch.cost());
+            tail.push(batch, arrival);
+        }
+    }
+
+    pub(super) fn truncate_tail(&self, offset: i64) {
+        let cost = self.tail.write().truncate(offset);
+        self.context.budget.give_back(cost);
+    }
+
+    /// Returns the first offset inside the window of the log directory.
+    pub(super) fn window_start_offset(&self) -> i64 {
+        self.tail.read().first_offset_since(self.context.budget.window_start())
+    }
+
+    /// Evicts batches below `offset` that are flushed in segments.
+    pub(super) fn evict_below(&self, offset: i64) {
+        self.evict(offset.min(self.offsets.flushed_end()));
+    }
+
+    /// Evicts batches below `offset` that are in segments. Unless they are flushed, the caller holds `destage`.
+    pub(super) fn evict(&self, offset: i64) {
+        let freed = self.tail.write().evict_below(offset);
+        self.context.budget.give_back(freed);
+    }
+
+    /// Fails for good unless the tail has all records from an offset on, so that they can be written again after a failed flush.
+    pub(super) fn check_in_memory(&self, offset: i64) -> Result<(), StorageError> {
+        if self.tail.read().start_offset() > offset {
+            let reason = "a flush failed, and its records are no longer in memory";
+            return Err(StorageError::Offline { dir: self.context.dir.clone(), reason: reason.into() });
+        }
+        Ok(())
+    }
+
+    /// Removes the transactions whose segments and indexes are flushed. Keeps those of the tail, whose readers must not wait for the disk.
+    pub(super) fn forget_aborted_below(&self, recovery_point: i64) {
+        let tail_start = self.tail.read().start_offset();
+        self.aborted.forget_below(recovery_point.min(tail_start));
+    }
+}
+
+/// The leader epochs.
+impl LogState {
+    /// Starts a new leader epoch at the log end offset. The caller holds `writer`.
+    pub(super) fn begin_epoch(&self, leader_epoch: i32) {
+        if self.epochs.read().latest().is_none_or(|latest| latest.epoch < leader_epoch) {
+            self.epochs.write().assign(leader_epoch, self.tail.read().end_offset());
+        }
+    }
+
+    /// Records the leader epoch of an appended batch.
+    pub(super) fn note_epoch(&self, header: &BatchHeader) {
+        let epoch = header.partition_leader_epoch;
+        let is_known = self.epochs.read().latest().is_some_and(|latest| latest.epoch == epoch);
+        if !is_known {
+            self.epochs.write().assign(epoch, header.base_offset);
+        }
+    }
+
+    /// Advances the log start offset, unless it is already higher.
+    pub(super) fn raise_start(&self, offset: i64) {
+        if self.offsets.raise_log_start(offset) {
+            self.epochs.write().truncate_from_start(offset);
+        }
+    }
+
+    /// Returns the leader epochs that the batches at these offsets must have.
+    pub(super) fn expected_epochs(&self, offsets: &Range<i64>) -> LeaderEpochs {
+        // A truncation removes epochs before their batches.
+        if self.offsets.is_truncating() { LeaderEpochs::default() } else { self.epochs.read().within(offsets) }
+    }
+
+    /// Returns the start of the oldest leader epoch, but at least the local log start offset.
+    pub(super) fn epochs_start(&self) -> i64 {
+        let first = self.epochs.read().entries().first().map_or(0, |first| first.start_offset);
+        first.max(self.offsets.log_start())
+    }
+}

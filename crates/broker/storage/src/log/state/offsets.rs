@@ -206,7 +206,7 @@ impl LogOffsets {
 /// The records that consumers can read.
 impl LogOffsets {
     /// Advances the log start offset, and returns whether it was lower.
-    pub(in crate::log) fn raise_log_start(&self, offset: i64) -> bool {
+    pub(super) fn raise_log_start(&self, offset: i64) -> bool {
         self.log_start.fetch_max(offset, Ordering::AcqRel) < offset
     }
 
@@ -252,6 +252,11 @@ impl LogOffsets {
 
     pub(in crate::log) fn end_truncation(&self) {
         self.truncating_to.store(NO_TRUNCATION, Ordering::Release);
+    }
+
+    /// Returns whether a truncation is running or has failed.
+    pub(in crate::log) fn is_truncating(&self) -> bool {
+        self.truncating_to().is_some()
     }
 
     /// Returns the new end if a truncation is running or has failed. It is negative for a full truncation.

@@ -30,6 +30,11 @@ impl Status {
         self.closed.store(is_closed, Ordering::Release);
     }
 
+    /// Returns whether the log is neither closed nor deleted.
+    pub(in crate::log) fn is_open(&self) -> bool {
+        !self.is_closed() && !self.is_deleted()
+    }
+
     /// Returns whether the log has led or followed since it was opened.
     pub(in crate::log) fn has_role(&self) -> bool {
         self.has_role.load(Ordering::Acquire)
@@ -97,7 +102,7 @@ impl Status {
     }
 
     /// Returns the journal entry of the last truncation or deletion. Until the journal has released it, all records must go to the journal.
-    pub(in crate::log) fn journal_until(&self) -> Lsn {
+    pub(super) fn journal_until(&self) -> Lsn {
         Lsn(self.journal_until.load(Ordering::Acquire))
     }
 

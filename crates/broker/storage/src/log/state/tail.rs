@@ -25,7 +25,7 @@ pub(crate) struct TailBatch {
 
 impl TailBatch {
     /// Returns the memory used by the batch, in bytes.
-    pub(crate) fn cost(&self) -> usize {
+    pub(super) fn cost(&self) -> usize {
         self.bytes.len() + size_of::<TailBatch>()
     }
 }
@@ -43,32 +43,32 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    pub(crate) fn starting_at(end_offset: i64) -> Tail {
+    pub(in crate::log) fn starting_at(end_offset: i64) -> Tail {
         Tail { end_offset, ..Tail::default() }
     }
 
     /// Returns the log end offset, exclusive.
-    pub(crate) fn end_offset(&self) -> i64 {
+    pub(in crate::log) fn end_offset(&self) -> i64 {
         self.end_offset
     }
 
     /// Returns the offset of the first batch, or the log end offset if there are no batches. The segments hold all earlier records.
-    pub(crate) fn start_offset(&self) -> i64 {
+    pub(in crate::log) fn start_offset(&self) -> i64 {
         self.batches.front().map_or(self.end_offset, |batch| batch.base_offset)
     }
 
     /// Returns the largest timestamp of the first batch.
-    pub(crate) fn oldest_timestamp(&self) -> Option<i64> {
+    pub(in crate::log) fn oldest_timestamp(&self) -> Option<i64> {
         self.batches.front().map(|batch| batch.max_timestamp)
     }
 
     /// Returns the largest timestamp of the last batch.
-    pub(crate) fn newest_timestamp(&self) -> Option<i64> {
+    pub(in crate::log) fn newest_timestamp(&self) -> Option<i64> {
         self.batches.back().map(|batch| batch.max_timestamp)
     }
 
     /// Appends a batch. Its arrival must not be below that of the previous batch.
-    pub(crate) fn push(&mut self, batch: TailBatch, arrival: u64) {
+    pub(super) fn push(&mut self, batch: TailBatch, arrival: u64) {
         self.end_offset = batch.last_offset + 1;
         self.end_position += batch.bytes.len() as u64;
         if self.batches.len() == self.batches.capacity() && self.batches.len() < DOUBLING_BATCHES_MIN {
@@ -84,7 +84,7 @@ impl Tail {
 
     /// Returns batches that end below `limit`, starting with the one that contains `offset`. Returns at most `max_bytes`, but always one
     /// batch if `min_one` is set.
-    pub(crate) fn read(&self, offset: i64, limit: i64, max_bytes: usize, min_one: bool) -> Vec<Bytes> {
+    pub(in crate::log) fn read(&self, offset: i64, limit: i64, max_bytes: usize, min_one: bool) -> Vec<Bytes> {
         let mut bytes = 0;
         let within = |batch: &&TailBatch| {
             bytes += batch.bytes.len();
@@ -101,31 +101,31 @@ impl Tail {
     }
 
     /// Returns the size of the batches before `offset` since the log was opened, or `None` if the offset is before the tail.
-    pub(crate) fn bytes_before(&self, offset: i64) -> Option<u64> {
+    pub(in crate::log) fn bytes_before(&self, offset: i64) -> Option<u64> {
         let after = || self.since(offset).map(|batch| batch.bytes.len() as u64).sum::<u64>();
         (offset >= self.start_offset()).then(|| self.end_position - after())
     }
 
     /// Returns the size of all batches, and the size of those that are not in a segment yet.
-    pub(crate) fn bytes(&self) -> (usize, usize) {
+    pub(in crate::log) fn bytes(&self) -> (usize, usize) {
         let sum = |from: usize| self.batches.range(from..).map(|batch| batch.bytes.len()).sum();
         (sum(0), sum(self.destaged))
     }
 
     /// Returns whether all batches together have less than `bytes`. Stops at the first batch that exceeds this size.
-    pub(crate) fn is_smaller_than(&self, bytes: usize) -> bool {
+    pub(in crate::log) fn is_smaller_than(&self, bytes: usize) -> bool {
         let rest = self.batches.iter().try_fold(bytes, |rest, batch| rest.checked_sub(batch.bytes.len()));
         rest.is_some_and(|rest| rest > 0)
     }
 
     /// Returns the batches that end at or after `offset`.
-    pub(crate) fn since(&self, offset: i64) -> impl Iterator<Item = &TailBatch> {
+    pub(in crate::log) fn since(&self, offset: i64) -> impl Iterator<Item = &TailBatch> {
         self.batches.range(self.index_of(offset)..)
     }
 
     /// Returns the next batches to write to the segment. They end below `limit`, belong to one segment and have at most `max_bytes`, or are
     /// a single batch.
-    pub(crate) fn next_to_destage(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
+    pub(in crate::log) fn next_to_destage(&self, limit: i64, max_bytes: usize) -> Vec<TailBatch> {
         let mut run = Vec::new();
         let mut bytes = 0;
         for batch in self.batches.range(self.destaged..) {
@@ -140,18 +140,18 @@ impl Tail {
     }
 
     /// Marks the next `count` batches as written to a segment.
-    pub(crate) fn note_destaged(&mut self, count: usize) {
+    pub(in crate::log) fn note_destaged(&mut self, count: usize) {
         self.destaged += count;
     }
 
     /// Returns the offset from which all batches have at least this arrival.
-    pub(crate) fn first_offset_since(&self, arrival: u64) -> i64 {
+    pub(super) fn first_offset_since(&self, arrival: u64) -> i64 {
         let index = self.batches.partition_point(|batch| batch.arrival < arrival);
         self.batches.get(index).map_or(self.end_offset, |batch| batch.base_offset)
     }
 
     /// Returns the first offset from which the batches need at most this memory.
-    pub(crate) fn start_of_newest(&self, bytes: usize) -> i64 {
+    pub(in crate::log) fn start_of_newest(&self, bytes: usize) -> i64 {
         let mut total = 0;
         let too_old = self.batches.iter().rev().find(|batch| {
             total += batch.cost();
@@ -161,7 +161,7 @@ impl Tail {
     }
 
     /// Evicts batches below `offset` that are in a segment. Returns the freed memory.
-    pub(crate) fn evict_below(&mut self, offset: i64) -> usize {
+    pub(super) fn evict_below(&mut self, offset: i64) -> usize {
         let count = self.index_of(offset).min(self.destaged);
         self.destaged -= count;
         let freed = self.batches.drain(..count).map(|batch| batch.cost()).sum();
@@ -172,24 +172,24 @@ impl Tail {
     }
 
     /// Removes all batches, and continues at another offset. Returns the freed memory.
-    pub(crate) fn truncate_fully_and_start_at(&mut self, offset: i64) -> usize {
+    pub(in crate::log) fn truncate_fully_and_start_at(&mut self, offset: i64) -> usize {
         self.end_offset = offset;
         self.clear()
     }
 
     /// Removes all batches but keeps the end offset. Returns the freed memory.
-    pub(crate) fn clear(&mut self) -> usize {
+    pub(in crate::log) fn clear(&mut self) -> usize {
         self.destaged = 0;
         std::mem::take(&mut self.batches).iter().map(TailBatch::cost).sum()
     }
 
     /// Marks the batches from `offset` on as not yet written to a segment.
-    pub(crate) fn undestage_from(&mut self, offset: i64) {
+    pub(in crate::log) fn undestage_from(&mut self, offset: i64) {
         self.destaged = self.destaged.min(self.index_of(offset));
     }
 
     /// Truncates the tail to `end_offset`. Returns the freed memory.
-    pub(crate) fn truncate(&mut self, end_offset: i64) -> usize {
+    pub(super) fn truncate(&mut self, end_offset: i64) -> usize {
         let index = self.index_of(end_offset);
         self.destaged = self.destaged.min(index);
         self.end_offset = end_offset;

@@ -73,7 +73,7 @@ fn flush_log(log: &Arc<Log>, throttle: &Mutex<&mut WriteThrottle>, is_one_of_man
     if flushed.is_ok() {
         log.evict_unneeded(is_one_of_many);
     }
-    if log.reserves_space() {
+    if log.segments().reserves_space() {
         log.mark_dirty();
     }
     // A deleted log needs no flush.

@@ -127,7 +127,7 @@ impl Destager {
 
     fn destage(&mut self, ready: &[Arc<Log>]) {
         for log in ready {
-            if let Err(error) = self.retry_if_full(|throttle| log.destage(throttle))
+            if let Err(error) = self.retry_if_full(|throttle| log.segments().destage(throttle))
                 && !log.is_deleted()
             {
                 self.note_failure(&error);

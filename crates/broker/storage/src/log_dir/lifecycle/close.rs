@@ -16,6 +16,11 @@ use crate::log_dir::{LogDir, LogDirOptions, RecoveryReport};
 use crate::pacing::WriteThrottle;
 
 impl LogDir {
+    /// Makes a shutdown wait until the result is dropped. Only one caller at a time can do this.
+    pub(crate) fn delay_shutdown(&self) -> host::threads::MutexGuard<'_, ()> {
+        self.context.repairing.lock()
+    }
+
     /// Shuts the directory down cleanly: rejects new appends, writes all batches to the segments, flushes them, and removes the journal.
     /// Apache Kafka can then use the directory. No other thread may truncate a log meanwhile. Blocks on disk I/O.
     ///
@@ -73,7 +78,7 @@ impl LogDir {
     fn finish_logs(&self, logs: &[Arc<Log>]) -> Result<(), StorageError> {
         in_parallel(logs, || {
             let mut throttle = WriteThrottle::default();
-            move |log: &Arc<Log>| log.destage(&mut throttle).and_then(|()| log.finish())
+            move |log: &Arc<Log>| log.segments().destage(&mut throttle).and_then(|()| log.finish())
         })
     }
 

@@ -13,7 +13,6 @@ use protocol::Uuid;
 use super::broker_epoch::{self, BrokerEpoch};
 use super::lost_records::find_lost_records;
 use super::unopened::{INCOMPLETE, incomplete};
-use crate::cleaner;
 use crate::context::{Context, FLUSHING_THREADS, MEMORY_THREADS, Offsets, SpaceLimits, UnopenedLog};
 use crate::error::{LostRecords, StorageError};
 use crate::files::offset_checkpoint::{self, PartitionOffset};
@@ -21,7 +20,7 @@ use crate::files::{
     FileError, TopicIdPartition, TopicPartition, clean_shutdown, names, partition_metadata, store_whole,
 };
 use crate::journal::{self, FoundJournal, JournalParts, ReadEntry};
-use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules};
+use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules, finish_replacement};
 use crate::log_dir::destage::destager::Destager;
 use crate::log_dir::partitions::delete;
 use crate::log_dir::partitions::futures::copied_partition;
@@ -273,7 +272,7 @@ impl LogDir {
         let disk = &*self.context.host.disk;
         let list = || disk.list(&dir).map_err(|source| StorageError::io(&dir, source));
         let mut entries = list()?;
-        if cleaner::finish_replacement(&self.context.host.disk, &dir, &entries)? {
+        if finish_replacement(&self.context.host.disk, &dir, &entries)? {
             entries = list()?;
         }
         let known_id = self.load_topic_id(&dir, &partition, opening)?;

@@ -1,10 +1,9 @@
 //! The cleaner's access to the ends of the cleaned parts of the logs.
 
-use crate::cleaner::CleanError;
 use crate::context::Offsets;
 use crate::error::StorageError;
 use crate::files::{TopicPartition, offset_checkpoint, remove_if_there};
-use crate::log::Log;
+use crate::log::{Log, LogVersion};
 use crate::log_dir::LogDir;
 
 impl LogDir {
@@ -28,14 +27,17 @@ impl LogDir {
 
     /// Returns the end of the cleaned part of a log, exclusive.
     pub(crate) fn cleaned_offset(&self, log: &Log) -> Option<i64> {
-        self.context.cleaned_offset(log)
+        self.context.cleaned_offset(log.id())
     }
 
-    /// Stores the end of the cleaned part of a log, unless the log was truncated during the cleaning.
-    pub(crate) fn set_cleaned_offset(&self, log: &Log, offset: i64, truncation_count: u64) -> Result<(), CleanError> {
+    /// Stores the end of the cleaned part of a log. Returns `false` instead if it was truncated since `version`.
+    pub(crate) fn set_cleaned_offset(&self, log: &Log, offset: i64, version: LogVersion) -> Result<bool, StorageError> {
         let mut offsets = self.context.cleaned_offsets.lock();
-        log.check_not_truncated(truncation_count)?;
+        if log.segments().is_truncated_since(version) {
+            return Ok(false);
+        }
         offsets.insert(log.id().clone(), offset);
-        Ok(self.context.store_without_deleted(&mut offsets)?)
+        self.context.store_without_deleted(&mut offsets)?;
+        Ok(true)
     }
 }

@@ -1,13 +1,12 @@
-//! The erasures that the logs of a directory obey, and the removal of their bytes. `docs/decisions/erasure.md` has the reasons.
+//! The erasures that the logs of a directory obey. `docs/decisions/erasure.md` has the reasons.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::Uuid;
-use protocol::records::ErasedRecords;
 
 use crate::context::ErasedTopic;
-use crate::log::ErasureError;
+use crate::log::Log;
 use crate::log_dir::LogDir;
 
 impl LogDir {
@@ -16,23 +15,8 @@ impl LogDir {
         self.context.erased.store(Arc::new(topics));
     }
 
-    /// Removes records that are [set](LogDir::set_erased) from the folders of a topic's logs and future logs. Rewrites only the segments
-    /// that have one. Returns the partitions that can still have some. Blocks on disk I/O.
-    pub fn erase_in_logs(
-        &self,
-        topic: &str,
-        topic_id: Uuid,
-        erased: &BTreeMap<i32, ErasedRecords>,
-    ) -> BTreeMap<i32, ErasureError> {
-        let mut obstacles = BTreeMap::new();
-        for log in self.context.all_logs() {
-            let id = log.id();
-            if (id.topic_id == topic_id || (id.topic_id.is_zero() && *id.topic == *topic))
-                && let Some(records) = erased.get(&id.partition)
-            {
-                obstacles.extend(log.erase(self, records).err().map(|error| (id.partition, error)));
-            }
-        }
-        obstacles
+    /// Returns all logs that can have erased records: also the incomplete copies from other log directories.
+    pub(crate) fn logs_and_futures(&self) -> Vec<Arc<Log>> {
+        self.context.all_logs()
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use host::threads::{sleep, uptime};
 
 use crate::context::Context;
+use crate::index_rebuild::IndexRebuild;
 use crate::log::Log;
 use crate::pacing::Throttle;
 
@@ -27,7 +28,8 @@ pub(crate) fn rebuild_indexes(context: &Context<Log>) {
     while let Some((partition, segment)) = context.rebuilds.next() {
         let Some(log) = context.logs.read().get(&partition).cloned() else { continue };
         let Some(segment) = segment.upgrade() else { continue };
-        if let Err(error) = log.verify_transaction_index(&segment, &on_progress) {
+        let rebuild = IndexRebuild { log: &log, on_progress: &on_progress };
+        if let Err(error) = rebuild.verify(&segment) {
             tracing::warn!(log = %log.id(), %error, "the broker cannot rebuild a transaction index now");
             log.handle_disk_error(&error);
         }

@@ -1,14 +1,18 @@
 //! Hands out the segments that may be damaged, for a scan.
 
-use crate::log::Scan;
+use std::sync::Arc;
+
+use crate::log::Log;
 use crate::log_dir::LogDir;
+use crate::segment::Segment;
 
 impl LogDir {
-    /// Returns the check of a segment in which a reader has met damage. Never blocks.
-    pub fn next_suspect(&self) -> Option<Scan> {
+    /// Returns the next segment in which a reader has met damage. Never blocks.
+    pub(crate) fn take_suspect(&self) -> Option<(Arc<Log>, Arc<Segment>)> {
         std::iter::from_fn(|| self.context.suspects.pop()).find_map(|(partition, offset)| {
             let log = self.log(&partition)?;
-            Some(Scan::of_suspect(&log, log.segment_holding(offset)?))
+            let segment = log.segments().holding(offset)?;
+            Some((log, segment))
         })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::context::in_parallel;
 use crate::error::StorageError;
 use crate::files::producer_snapshot::ProducerEntry;
-use crate::log::{AppendError, Log, finish_truncations};
+use crate::log::{AppendError, Log, Truncation};
 use crate::log_dir::LogDir;
 
 /// A request to empty a log, and to start it at the tier's end.
@@ -34,8 +34,8 @@ impl LogDir {
     fn truncate_fully_together(&self, truncations: &[FullTruncation]) -> Result<(), AppendError> {
         let store = |it: &FullTruncation| it.log.store_base_snapshot(it.offset, it.producers.clone());
         in_parallel(truncations, || store)?;
-        let begun = truncations.iter().map(|it| it.log.begin_full_truncation(it.offset, it.leader_epoch));
-        Ok(finish_truncations(&self.context, begun.collect::<Result<_, _>>()?)?)
+        let begun = truncations.iter().map(|it| Truncation::begin_full(&it.log, it.offset, it.leader_epoch));
+        Ok(Truncation::run_all(&self.context, begun.collect::<Result<_, _>>()?)?)
     }
 
     /// Truncates the logs of followers, like [`Log::truncate`]. Each has its own new end offset and the leader epoch of the truncation. A change
@@ -57,11 +57,11 @@ impl LogDir {
     fn truncate_together(&self, truncations: &[(Arc<Log>, i64, i32)]) -> Result<(), StorageError> {
         let mut begun = Vec::new();
         for (log, offset, leader_epoch) in truncations {
-            match log.begin_truncation(*offset, Some(*leader_epoch)) {
+            match Truncation::begin(log, *offset, Some(*leader_epoch)) {
                 Err(AppendError::Storage(error)) => return Err(error),
                 other => begun.extend(other.ok()),
             }
         }
-        finish_truncations(&self.context, begun)
+        Truncation::run_all(&self.context, begun)
     }
 }

@@ -71,7 +71,7 @@ impl LogDir {
             (log.id().clone(), self.context.host.clock.now_ms());
         let mut records = QuarantinedRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms, is_replaced };
         records.dir = self.create_stray(log, |dir| {
-            let segments = log.segments_from(offset);
+            let segments = log.segments().since(offset);
             for (index, segment) in segments.iter().enumerate() {
                 // The truncation changes the file that contains its offset, and the last file has spare space at its end.
                 let is_final = (is_replaced || segment.base_offset() > offset) && index + 1 < segments.len();

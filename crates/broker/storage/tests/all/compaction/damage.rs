@@ -8,7 +8,7 @@ use host::sim::SimDisk;
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, TimestampType, set_max_timestamp};
-use storage::{AppendInfo, Cleaned, Cleaner, Origin};
+use storage::{AppendInfo, Cleaned, Cleaner, Origin, Scan};
 
 use crate::compaction_support::*;
 use crate::support;
@@ -96,7 +96,7 @@ fn a_segment_whose_checksum_fails_only_once_is_not_skipped() {
     // This flips the bit back.
     damage(&disk, "value-0005", 20);
     assert_eq!(cleaning.join().unwrap().unwrap().unreadable, None);
-    assert!(running.dir.next_suspect().is_some(), "the cleaner has read the wrong bit");
+    assert!(Scan::next_suspect(&running.dir).is_some(), "the cleaner has read the wrong bit");
     assert!(!holds(&log_bytes(&disk), b"value-0005"));
 }
 
@@ -348,7 +348,7 @@ fn a_segment_whose_hole_vanishes_across_restarts_is_dirty_again() {
     fill(&running, 100..200);
     assert_eq!(running.clean_all().len(), 1);
     assert!(holds(&log_bytes(&disk), b"value-0005"), "the cleaner waits for the check");
-    let mut scan = running.dir.next_suspect().unwrap();
+    let mut scan = Scan::next_suspect(&running.dir).unwrap();
     while scan.step().unwrap() > 0 {}
     assert_eq!(running.clean_all()[0].first_dirty_offset, 0);
     assert!(disk.files(".damaged").is_empty());

@@ -13,7 +13,7 @@ use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, Batches, verify};
 use sim::Schedule;
 use storage::files::{clean_shutdown, load_whole, names, offset_checkpoint, partition_metadata, store_whole};
-use storage::{Log, LogDir, LogDirOptions, ReadLimit, ReadRequest, RecoveryReport, SliceData, TopicIdPartition};
+use storage::{Log, LogDir, LogDirOptions, ReadLimit, ReadRequest, RecoveryReport, Scan, SliceData, TopicIdPartition};
 
 use crate::support::*;
 
@@ -567,5 +567,5 @@ fn a_reader_crosses_a_gap_only_behind_an_intact_batch() {
     stopped.flip(1, (100, 0));
     stopped.flip(2, (100, 0));
     assert_eq!([2, 5, 10].map(|offset| read(offset).is_ok()), [false, false, true]);
-    assert!(dir.next_suspect().is_some());
+    assert!(Scan::next_suspect(&dir).is_some());
 }

@@ -13,7 +13,7 @@ use storage::files::index_checksum::{self, IndexChecksum};
 use storage::files::producer_snapshot;
 use storage::files::transaction_index::ENTRY_BYTES;
 use storage::files::{PartitionFingerprint, load_whole, names, store_whole};
-use storage::{AppendInfo, Log, Origin, ReadError, ReadLimit, ReadRequest};
+use storage::{AppendInfo, Export, Log, Origin, ReadError, ReadLimit, ReadRequest};
 
 use crate::compaction_support;
 use crate::compaction_support::{RunningLog, file_names, read_records, settings};
@@ -532,7 +532,7 @@ fn an_export_waits_for_the_rebuild_of_a_damaged_index() {
         fill_and_close(disk);
         damage_all(disk, names::TRANSACTION_INDEX, shorten);
         let running = start(disk);
-        let aborted = || running.log.export(0..40, info().leader_epoch).aborted();
+        let aborted = || Export::new(&running.log, 0..40, info().leader_epoch).aborted();
         assert!(matches!(aborted(), Err(storage::ExportError::Unverified)));
         wait_until("the indexes are rebuilt", || aborted().is_ok());
         assert_eq!(aborted().unwrap().len(), 10);

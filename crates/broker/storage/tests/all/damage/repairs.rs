@@ -9,7 +9,9 @@ use host::sim::{SeededRandom, SimDisk};
 use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
-use storage::{AcceptedLoss, Log, LogConfig, LogDir, ReadLimit, ReadRequest, RepairResponse, Scan, StorageError};
+use storage::{
+    AcceptedLoss, Log, LogConfig, LogDir, ReadLimit, ReadRequest, Repair, RepairResponse, Scan, StorageError,
+};
 
 use crate::support::*;
 
@@ -76,12 +78,12 @@ impl Replica {
     }
 
     fn scan(&self) -> Vec<(i64, i64)> {
-        self.log.scans().into_iter().for_each(finish);
+        Scan::all(&self.log).into_iter().for_each(finish);
         self.corrupt_ranges()
     }
 
     fn scan_suspects(&self) -> Vec<(i64, i64)> {
-        std::iter::from_fn(|| self.dir.next_suspect()).for_each(finish);
+        std::iter::from_fn(|| Scan::next_suspect(&self.dir)).for_each(finish);
         self.corrupt_ranges()
     }
 
@@ -91,11 +93,12 @@ impl Replica {
 
     /// Gives up the offsets that no source has.
     fn repair(&self, sources: &[&Replica]) -> Result<(), StorageError> {
-        for mut repair in self.log.repairs() {
+        for mut repair in Repair::all(&self.log) {
             'offsets: while let Some(offset) = repair.wanted() {
                 let mut lost_below = i64::MAX;
                 for source in sources {
-                    lost_below = lost_below.min(repair.add_response(&source.log.read_for_repair(offset)?, false));
+                    lost_below =
+                        lost_below.min(repair.add_response(&RepairResponse::read(&source.log, offset)?, false));
                     if repair.wanted() != Some(offset) {
                         continue 'offsets;
                     }
@@ -389,7 +392,7 @@ fn a_compacted_log_takes_only_the_batch_that_it_had() {
 #[sim::test]
 fn a_read_across_a_gap_into_a_hole_is_not_taken_for_the_end_of_the_log() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(1..2)).compacted();
-    let first = replica.log.scans()[1].base_offset();
+    let first = Scan::all(&replica.log)[1].base_offset();
     replica.damage(&batches()[first as usize], 80..90);
     assert_eq!(replica.scan(), [(first, first + 1)]);
     assert!(replica.log.read(from(first - 1)).is_err());
@@ -428,7 +431,7 @@ fn a_truncation_far_behind_a_damaged_offset_keeps_the_transaction_of_that_batch(
 #[sim::test]
 fn a_slow_check_revives_no_hole_and_a_truncation_hides_none() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(1..2));
-    let mut slow = replica.log.scans().remove(0);
+    let mut slow = Scan::all(&replica.log).remove(0);
     slow.step().unwrap();
     replica.scan();
     replica.repair(&[&Replica::with(&batches())]).unwrap();
@@ -457,7 +460,7 @@ fn each_replica_saves_its_damaged_bytes_of_an_accepted_loss() {
 #[sim::test]
 fn first_records_that_are_damaged_on_the_other_replica_do_not_count_as_deleted() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(0..1));
-    let mut repair = replica.log.repairs().remove(0);
+    let mut repair = Repair::all(&replica.log).remove(0);
     let end = repair.add_response(&RepairResponse::DamagedBelow(3), true);
     repair.lose_below(end);
     assert!(!repair.accept_loss(&AcceptedLoss::default()));
@@ -471,7 +474,7 @@ fn a_repair_takes_no_batch_of_another_leader_and_ends_with_a_truncation_or_a_del
         let (batches, replica) = (batches(), Replica::with(&batches()));
         replica.damage(&batches[7], 80..90);
         replica.scan();
-        let (mut repair, mut diverged) = (replica.log.repairs().remove(0), batches[7].to_vec());
+        let (mut repair, mut diverged) = (Repair::all(&replica.log).remove(0), batches[7].to_vec());
         set_base_offset_and_epoch(&mut diverged, 7, 0);
         assert_eq!(repair.add_response(&RepairResponse::Batches(diverged.into()), false), 7);
         assert_eq!(repair.add_response(&RepairResponse::Batches(batches[7].clone()), false), 8);

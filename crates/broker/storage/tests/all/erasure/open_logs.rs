@@ -10,7 +10,7 @@ use host::{Disk, OpenMode};
 use protocol::compression::Compression;
 use protocol::messages::ErasureEntry;
 use protocol::records::{BatchBuilder, Batches, ErasedRecords, key_hash, records, set_base_offset_and_epoch};
-use storage::{ErasedTopic, ErasureError, Log, LogDir, OffsetSpec, RepairResponse};
+use storage::{ErasedTopic, ErasureError, Log, LogDir, OffsetSpec, RepairResponse, Scan, erase_in_logs};
 
 use crate::compaction_support::{compacted, file_names, read_records};
 use crate::support::*;
@@ -52,7 +52,7 @@ fn hide(dir: &LogDir, entries: &[ErasureEntry]) -> BTreeMap<i32, ErasedRecords> 
 }
 
 fn erase(dir: &LogDir, entries: &[ErasureEntry]) -> Result<(), ErasureError> {
-    dir.erase_in_logs("t", id("t", 0).topic_id, &hide(dir, entries)).remove(&0).map_or(Ok(()), Err)
+    erase_in_logs(dir, "t", id("t", 0).topic_id, &hide(dir, entries)).remove(&0).map_or(Ok(()), Err)
 }
 
 /// Returns the offsets that a reader does not get, and checks the other values.
@@ -87,7 +87,7 @@ fn records_are_hidden_at_once_and_then_leave_the_files_in_all_codecs() {
     hide(&dir, &offsets.map(entry));
     assert_eq!((unreadable(&log), unstored(&disk)), (offsets.to_vec(), vec![]));
     assert!(
-        matches!(log.read_for_repair(0), Ok(RepairResponse::Batches(received)) if offsets_in(&received).starts_with(&[3, 5, 7]))
+        matches!(RepairResponse::read(&log, 0), Ok(RepairResponse::Batches(received)) if offsets_in(&received).starts_with(&[3, 5, 7]))
     );
     erase(&dir, &offsets.map(entry)).unwrap();
     dir.set_erased(BTreeMap::new());
@@ -154,7 +154,7 @@ fn a_damaged_segment_keeps_the_erasure_pending_but_does_not_delay_other_segments
     first.write_all_at(b"damage", 200).unwrap();
     let (dir, log) = opened(&disk);
     assert!(matches!(erase(&dir, &[1, 170].map(entry)), Err(ErasureError::Damaged)));
-    assert!(try_read_all(&log, 0).is_err() && dir.next_suspect().is_some());
+    assert!(try_read_all(&log, 0).is_err() && Scan::next_suspect(&dir).is_some());
     assert_eq!(unstored(&disk), [170]);
 }
 
@@ -162,7 +162,7 @@ fn a_damaged_segment_keeps_the_erasure_pending_but_does_not_delay_other_segments
 fn with_flipped_bit(disk: &SimDisk, is_last: bool, bit: u64) -> (Arc<LogDir>, Arc<Log>, i64) {
     filled(disk).0.close().expect("the disk works");
     let ((dir, log), path) = (opened(disk), Path::new(DIR).join("t-0/00000000000000000000.log"));
-    let number = if is_last { log.scans()[1].base_offset() / 3 - 1 } else { 2 };
+    let number = if is_last { Scan::all(&log)[1].base_offset() / 3 - 1 } else { 2 };
     let position: usize = read_all(&log, 0)[..number as usize].iter().map(|(_, batch)| batch.len()).sum();
     disk.flip_bit(&path, 8 * position as u64 + bit).expect("it exists");
     (dir, log, 3 * number + 1)
@@ -232,7 +232,7 @@ fn a_missing_segment_behind_an_erased_record_is_still_a_hole() {
     segments.sort();
     disk.remove_file(&Path::new(DIR).join("t-0").join(&segments[1])).unwrap();
     let (_dir, log) = opened(&disk);
-    log.scans().iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
+    Scan::all(&log).iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
     assert_eq!(log.corrupt_ranges().len(), 1);
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use host::File;
 use host::sim::{Hold, ManualClock, SimDisk};
-use storage::{Log, LogConfig, LogDir, LogDirOptions, Pages, ReadLimit, ReadRequest, SliceData};
+use storage::{Log, LogConfig, LogDir, LogDirOptions, Pages, ReadLimit, ReadRequest, Scan, SliceData};
 
 use crate::support::*;
 
@@ -102,7 +102,7 @@ fn a_failed_read_of_intact_batches_changes_no_later_read() {
     let old = directory.old_data();
     old.pages.doubt(0..old.len as u64);
     assert_eq!(directory.old_data().len, old.len);
-    assert!(directory.dir.next_suspect().is_none());
+    assert!(Scan::next_suspect(&directory.dir).is_none());
 }
 
 #[sim::test]

@@ -7,12 +7,12 @@ use host::sim::SimDisk;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker};
 use storage::files::{names, producer_snapshot};
-use storage::{AppendInfo, ExportError, Exported, Log, LogConfig, LogDir, Origin};
+use storage::{AppendInfo, Export, ExportError, Exported, Log, LogConfig, LogDir, Origin};
 
 use crate::support::*;
 
 pub fn export(log: &Arc<Log>, offsets: Range<i64>) -> Result<(Vec<u8>, Exported), ExportError> {
-    let (mut export, mut bytes) = (log.export(offsets, info().leader_epoch), Vec::new());
+    let (mut export, mut bytes) = (Export::new(log, offsets, info().leader_epoch), Vec::new());
     while let Some(run) = export.read()? {
         bytes.extend_from_slice(&run);
     }
@@ -94,7 +94,7 @@ fn an_export_names_a_transaction_that_spans_it_without_a_record() {
             .build(),
     );
     (1..9).for_each(|number| append(batch(number, 1, 3_000)));
-    let aborted = || log.export(3..5, info().leader_epoch).aborted();
+    let aborted = || Export::new(&log, 3..5, info().leader_epoch).aborted();
     assert!(matches!(aborted(), Err(ExportError::Changed)));
     append(end_txn_marker(NOW_MS, 7, 0, false, 0));
     dir.checkpoint().unwrap();
@@ -110,5 +110,5 @@ fn a_new_log_exports_its_batches_before_it_has_a_segment() {
     let log = dir.lead_log(&id("t", 0), small_segments()).unwrap();
     log.append(batch(0, 2, 10), info()).unwrap().pending.wait().unwrap();
     assert_eq!(log.parts_from(0).unwrap(), []);
-    assert_eq!(log.export(0..2, info().leader_epoch).read().unwrap(), Some(read_all(&log, 0).remove(0).1));
+    assert_eq!(Export::new(&log, 0..2, info().leader_epoch).read().unwrap(), Some(read_all(&log, 0).remove(0).1));
 }

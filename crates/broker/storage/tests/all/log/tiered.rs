@@ -8,7 +8,9 @@ use host::Disk;
 use host::sim::{SeededRandom, SimDisk};
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker};
-use storage::{AppendError, AppendInfo, FullTruncation, Log, LogConfig, LogDir, Origin, ProducerEntry, RetentionRules};
+use storage::{
+    AppendError, AppendInfo, FullTruncation, Log, LogConfig, LogDir, Origin, ProducerEntry, RetentionRules, Scan,
+};
 
 use crate::support::*;
 
@@ -143,7 +145,7 @@ fn a_hole_in_tiered_records_only_raises_the_local_start() {
     let disk = SimDisk::new();
     let (_dir, log) = filled(&disk);
     ["002.log", "006.log"].iter().for_each(|name| disk.flip_bit(&disk.files(name)[0], 8_000).unwrap());
-    log.scans().iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
+    Scan::all(&log).iter_mut().for_each(|scan| while scan.step().unwrap() > 0 {});
     log.skip_tiered_corrupt_ranges().unwrap();
     assert_eq!(log.corrupt_ranges(), [2..3, 6..7]);
     log.set_tier(0, 6);

@@ -1,23 +1,29 @@
 //! Replaces a damaged segment with one that has the batches of other replicas in its corrupt ranges.
 //!
-//! The new segment enters the log as a compacted one does, so a crash leaves either the old segment or the new one.
+//! A [`Scan`] finds the damage. The new segment enters the log through a [`SegmentRewrite`], so
+//! a crash leaves either the old segment or the new one.
+
+mod patch;
+mod response;
+mod scan;
 
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use host::OpenMode;
 use protocol::records::{BatchError, BatchHeader, read_end_txn};
 
-use super::patch::Patch;
-use super::read::Load;
-use super::{Log, RepairResponse};
-use crate::cleaner::{CleanError, Output};
+pub use response::RepairResponse;
+pub use scan::Scan;
+
 use crate::error::StorageError;
 use crate::files::names;
 use crate::files::transaction_index::AbortedTransaction;
+use crate::log::{Log, LogVersion, RepairPlace, Replacement};
 use crate::log_dir::LogDir;
-use crate::segment::{CorruptRange, Findings, Segment};
+use crate::rewrite::{Output, RewriteError, SegmentRewrite};
+use crate::segment::{CorruptRange, Segment};
+use patch::Patch;
 
 /// A repair collects about this many bytes in memory. A larger corrupt range at the end of a segment takes several repairs.
 const PATCH_BYTES_MAX: u64 = 64 << 20;
@@ -39,7 +45,7 @@ pub struct Repair {
     must_stay_deleted: bool,
     /// Whether an operator has given up offsets of these corrupt ranges.
     accepts_loss: bool,
-    truncation_count: u64,
+    version: LogVersion,
 }
 
 /// The losses that an operator has accepted for a log.
@@ -60,53 +66,35 @@ pub enum Applied {
     Postponed,
 }
 
-impl Log {
+impl Repair {
     /// Returns a repair for each segment with [corrupt ranges](Log::corrupt_ranges). Can block on disk I/O.
-    pub fn repairs(self: &Arc<Self>) -> Vec<Repair> {
-        let truncation_count = self.truncation_count();
-        let is_of_witness = self.config.load().is_of_witness;
+    pub fn all(log: &Arc<Log>) -> Vec<Repair> {
+        let version = log.segments().version();
+        let is_of_witness = log.config().is_of_witness;
         let has_gaps = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.has_gaps);
         let repair = |corrupt_ranges: Vec<CorruptRange>, segment: Option<Arc<Segment>>| Repair {
-            log: Arc::clone(self),
-            patches: corrupt_ranges.into_iter().map(|range| Patch::new(range, self.first_expected_offset())).collect(),
-            is_compacted: !is_of_witness && (self.may_be_compacted() || segment.iter().any(has_gaps)),
+            log: Arc::clone(log),
+            patches: corrupt_ranges
+                .into_iter()
+                .map(|range| Patch::new(range, log.segments().first_expected_offset()))
+                .collect(),
+            is_compacted: !is_of_witness && (log.segments().may_be_compacted() || segment.iter().any(has_gaps)),
             is_of_witness,
             accepts_loss: false,
             // A broker would adopt a higher log start offset of the witness, and delete the history.
             may_be_deleted: segment.is_none() && !is_of_witness,
             must_stay_deleted: segment.is_none()
                 && !is_of_witness
-                && !self.may_be_compacted()
-                && self.has_lost_first_snapshot(),
+                && !log.segments().may_be_compacted()
+                && log.segments().has_lost_first_snapshot(),
             segment,
-            truncation_count,
+            version,
         };
-        let damaged = self.damaged_segments().map(|segment| repair(self.corrupt_ranges_of(&segment), Some(segment)));
-        self.missing_start().map(|range| repair(vec![range], None)).into_iter().chain(damaged).collect()
+        let damaged =
+            log.segments().damaged().map(|segment| repair(log.segments().corrupt_ranges_of(&segment), Some(segment)));
+        log.segments().missing_start().map(|range| repair(vec![range], None)).into_iter().chain(damaged).collect()
     }
 
-    /// Returns about 1 MiB of verified batches for the repair of another replica. Blocks on disk I/O.
-    ///
-    /// # Errors
-    /// A disk error, or damage whose extent is not known yet. The segment is then a [suspect](LogDir::next_suspect).
-    pub fn read_for_repair(&self, offset: i64) -> Result<RepairResponse, StorageError> {
-        self.check_not_truncating()?;
-        let end = self.acknowledged_end();
-        let start = self.missing_start().map_or(self.local_log_start_offset(), |range| range.offsets.end);
-        if !(start..end).contains(&offset) {
-            return Ok(RepairResponse::LacksBelow(if offset < start { start } else { i64::MAX }));
-        }
-        if let Some(range) = self.corrupt_ranges().iter().find(|range| range.contains(&offset)) {
-            return Ok(RepairResponse::DamagedBelow(range.end));
-        }
-        let run =
-            self.read_whole_run(offset, end, Load::VerifiedOnDisk)?.filter(|_| offset >= self.local_log_start_offset());
-        let batches = run.and_then(|run| self.without_erased(run).ok());
-        batches.map(RepairResponse::Batches).ok_or(StorageError::Failing("the batch is damaged".into()))
-    }
-}
-
-impl Repair {
     /// Returns the next offset to ask the other replicas for, or `None` if the repair takes no more.
     pub fn wanted(&self) -> Option<i64> {
         let has_room = self.patches.iter().map(Patch::size_bytes).sum::<u64>() < PATCH_BYTES_MAX;
@@ -169,7 +157,8 @@ impl Repair {
 
     /// Returns whether each corrupt range fits into this repair, or can continue in the next one.
     pub fn is_filled(&self) -> bool {
-        let is_last = |patch: &Patch| self.segment.iter().all(|segment| self.log.end_of(segment) == patch.wanted.end);
+        let is_last =
+            |patch: &Patch| self.segment.iter().all(|segment| self.log.segments().end_of(segment) == patch.wanted.end);
         self.patches.iter().all(|patch| patch.wanted.is_empty() || (is_last(patch) && !self.is_compacted))
     }
 
@@ -194,20 +183,21 @@ impl Repair {
     pub fn apply(mut self, dir: &LogDir) -> Result<Applied, StorageError> {
         assert!(self.wanted().is_none(), "a repair is applied after the other replicas have answered");
         let log = Arc::clone(&self.log);
-        Ok(log.try_rewriting(|| self.rewrite(dir))?.map_or(Applied::Postponed, Applied::Done))
+        let done = SegmentRewrite::run_or_postpone(dir, &log, self.version, |rewrite| self.rewrite(dir, rewrite))?;
+        Ok(done.map_or(Applied::Postponed, Applied::Done))
     }
 
-    fn rewrite(&mut self, dir: &LogDir) -> Result<Option<PathBuf>, CleanError> {
-        self.log.check_current(self.truncation_count)?;
+    fn rewrite(&mut self, dir: &LogDir, rewrite: &SegmentRewrite<'_>) -> Result<Option<PathBuf>, RewriteError> {
+        rewrite.check_current()?;
         if self.needs_new_copy() {
-            return Err(CleanError::Canceled);
+            return Err(RewriteError::Canceled);
         }
         if let Some(offset) = self.new_log_start() {
             return Ok(self.log.advance_log_start(offset).map(|()| None)?);
         }
         if let Some(segment) = &self.segment {
-            self.restore_name(segment)?;
-            self.log.close_segment(dir, segment)?;
+            self.log.segments().restore_name(segment)?;
+            rewrite.close_segment(segment)?;
         }
         // A whole segment before a missing one stays, and the missing batches get a segment of their own.
         let original = self.segment.clone().filter(|segment| {
@@ -217,34 +207,35 @@ impl Repair {
         let aborted =
             original.as_ref().map_or(Some(Vec::new()), |original| original.aborted_before_damage().ok().flatten());
         for patch in &self.patches {
-            self.log.adopt_epochs(&patch.received_epochs(), patch.range.offsets.end, self.truncation_count)?;
+            self.log.segments().adopt_epochs(&patch.received_epochs(), patch.range.offsets.end, self.version)?;
         }
         self.complete_patches(aborted.as_deref().unwrap_or_default());
         self.erase_in_patches().map_err(|fault| StorageError::Failing(fault.to_string().into()))?;
         let first = self.batches().next().map(|(header, _)| header.base_offset);
-        let base_offset = original.as_ref().map(|it| it.base_offset()).or(first).ok_or(CleanError::Canceled)?;
+        let base_offset = original.as_ref().map(|it| it.base_offset()).or(first).ok_or(RewriteError::Canceled)?;
         let size_bytes = original.iter().map(|it| it.size()).chain(self.patches.iter().map(Patch::size_bytes)).sum();
-        let mut output = self.log.begin_rewrite(dir, base_offset, size_bytes)?;
-        let written = self.write(original.as_deref(), &mut output);
-        let new = output.into_segment();
-        self.keep_index(&new, aborted);
-        let saved = written.and_then(|()| Ok(self.save_damaged_bytes(dir)?));
-        let installed = saved.and_then(|saved| self.install(original, &new).map(|()| saved));
-        if !matches!(installed, Ok(_) | Err(CleanError::Replace(_))) {
-            new.remove_files();
-        }
-        installed
+        dir.check_room_for_copy(self.log.dir(), size_bytes)?;
+        let (new, saved) = rewrite.write(base_offset, |output| {
+            let merged = self.merge(rewrite, original.as_deref(), output);
+            self.keep_index(output.segment(), aborted);
+            merged?;
+            let saved = self.save_damaged_bytes(dir)?;
+            // The cleaner has not seen the keys of the corrupt ranges. Only therefore has it kept the later tombstones.
+            self.log.segments().lower_cleaned_offset(base_offset)?;
+            Ok(saved)
+        })?;
+        rewrite.commit(&new, &self.replacement(original.is_some()))?;
+        Ok(saved)
     }
 
-    /// Creates the log file if somebody has deleted it, because a roll and a replacement need it.
-    fn restore_name(&self, segment: &Arc<Segment>) -> Result<(), CleanError> {
-        let (_state, path) = (self.log.destage.lock(), segment.path(names::LOG));
-        self.log
-            .position_of(std::slice::from_ref(segment))
-            .filter(|_| !self.log.is_deleted())
-            .ok_or(CleanError::Canceled)?;
-        let created = self.log.partition_dir.disk.open(&path, OpenMode::ReadWrite);
-        Ok(created.map(drop).map_err(|source| StorageError::io(&path, source))?)
+    fn replacement(&self, replaces_segment: bool) -> Replacement<'_> {
+        let place = match &self.segment {
+            Some(segment) if replaces_segment => RepairPlace::InsteadOf(segment),
+            Some(segment) => RepairPlace::After(segment),
+            None => RepairPlace::AtStart(&self.patches[0].range),
+        };
+        let unfilled = self.patches.iter().map(|patch| patch.wanted.clone()).filter(|wanted| !wanted.is_empty());
+        Replacement::Repaired { place, unfilled: unfilled.collect() }
     }
 
     fn complete_patches(&mut self, aborted: &[AbortedTransaction]) {
@@ -253,11 +244,11 @@ impl Repair {
             if let Some(original) = patch.original_batches().filter(|_| self.is_compacted) {
                 patch.batches = original.to_vec();
             }
-            patch.fill_lost(&self.log.epochs.read(), aborted, &producers);
+            patch.fill_lost(&self.log.leader_epochs(), aborted, &producers);
             if self.is_of_witness {
-                patch.fill_end(&self.log.epochs.read());
+                patch.fill_end(&self.log.leader_epochs());
             }
-            patch.correct_epochs(&self.log.epochs.read());
+            patch.correct_epochs(&self.log.leader_epochs());
         }
     }
 
@@ -275,23 +266,31 @@ impl Repair {
     }
 
     /// Merges the valid batches of the original with the patches.
-    fn write(&self, original: Option<&Segment>, output: &mut Output) -> Result<(), CleanError> {
-        let on_progress = |_| if self.log.is_closed() { Err(CleanError::Canceled) } else { Ok(()) };
+    fn merge(
+        &self,
+        rewrite: &SegmentRewrite<'_>,
+        original: Option<&Segment>,
+        output: &mut Output,
+    ) -> Result<(), RewriteError> {
+        let on_progress = |_| if self.log.is_closed() { Err(RewriteError::Canceled) } else { Ok(()) };
         let mut patched = self.batches().peekable();
         if let Some(original) = original {
-            let found = original.findings().ok_or(CleanError::Canceled)?;
+            let found = original.findings().ok_or(RewriteError::Canceled)?;
             // Another check has found further corrupt ranges meanwhile.
-            if !self.log.corrupt_ranges_of(original).iter().eq(self.patches.iter().map(|patch| &patch.range)) {
-                return Err(CleanError::Canceled);
+            if !self.log.segments().corrupt_ranges_of(original).iter().eq(self.patches.iter().map(|patch| &patch.range))
+            {
+                return Err(RewriteError::Canceled);
             }
-            self.log.for_each_intact_batch(original, &found, |header, batch| {
+            rewrite.for_each_intact_batch(original, &found, |header, batch| {
                 while let Some((earlier, batch)) = patched.next_if(|(it, _)| it.base_offset < header.base_offset) {
                     output.push(earlier, batch, &on_progress)?;
                 }
                 output.push(header, batch, &on_progress)
             })?;
         }
-        patched.try_for_each(|(header, batch)| output.push(header, batch, &on_progress))?;
+        for (header, batch) in patched {
+            output.push(header, batch, &on_progress)?;
+        }
         output.finish()
     }
 
@@ -304,7 +303,9 @@ impl Repair {
             new.doubt_index();
         }
         let entries = aborted.into_iter().flatten().filter(|entry| entry.last_offset < new.next_offset());
-        entries.for_each(|entry| new.append_aborted(entry));
+        for entry in entries {
+            new.append_aborted(entry);
+        }
     }
 
     /// Saves the bytes of the corrupt ranges that are not filled completely, because they can contain the last copy of a record.
@@ -318,7 +319,7 @@ impl Repair {
                 segment
                     .copy_to(&stray.join(names::of_offset(range.offsets.start, names::SAVED)), range.positions.clone())
             };
-            let (disk, path) = (&self.log.partition_dir.disk, segment.path(names::LOG));
+            let (disk, path) = (&self.log.segments().partition_dir().disk, segment.path(names::LOG));
             if corrupt_ranges.iter().try_for_each(copy).is_ok() {
                 return Ok(());
             }
@@ -329,38 +330,5 @@ impl Repair {
                 .map_err(|source| StorageError::io(&whole, source))
         });
         saved.map(Some)
-    }
-
-    fn install(&self, original: Option<Arc<Segment>>, new: &Segment) -> Result<(), CleanError> {
-        let log = &self.log;
-        // The cleaner has not seen the keys of the corrupt ranges, and has kept the later tombstones only because of that.
-        log.context.lower_cleaned_offsets([(log.id(), new.base_offset())])?;
-        let mut state = log.destage.lock();
-        log.check_not_truncated(self.truncation_count)?;
-        let place = match &self.segment {
-            Some(segment) => log.position_of(std::slice::from_ref(segment)),
-            None => log.missing_start().filter(|range| *range == self.patches[0].range).map(|_| 0..0),
-        };
-        let place = place.filter(|_| !log.is_closed() && !log.is_deleted()).ok_or(CleanError::Canceled)?;
-        let positions = new.size()..new.size();
-        let rest = self.patches.iter().filter(|patch| !patch.wanted.is_empty());
-        let corrupt_ranges = rest.map(|patch| CorruptRange {
-            offsets: patch.wanted.clone(),
-            positions: positions.clone(),
-            ..CorruptRange::default()
-        });
-        let sealed = Segment::sealed(log.partition_dir.clone(), new.base_offset(), new.size(), log.end_of(new));
-        sealed.set_findings(Findings {
-            corrupt_ranges: corrupt_ranges.collect(),
-            is_complete: true,
-            ..Findings::default()
-        });
-        log.swap_in(&mut state, place.end - original.iter().count()..place.end, new, sealed)?;
-        if let Some(segment) = &self.segment {
-            original.is_none().then(|| segment.end_at(new.base_offset()));
-            log.remove_mark_of_damage(segment.base_offset());
-        }
-        log.retry_rebuilds();
-        Ok(())
     }
 }

@@ -9,22 +9,11 @@ use protocol::records::{
     set_base_offset_and_epoch, verify,
 };
 
-use super::segments::BOUNDARY_OFFSETS;
 use crate::files::leader_epochs::{EpochStart, LeaderEpochs};
 use crate::files::producer_snapshot::ProducerEntry;
 use crate::files::transaction_index::AbortedTransaction;
+use crate::log::BOUNDARY_OFFSETS;
 use crate::segment::CorruptRange;
-
-/// What a replica has at an offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RepairResponse {
-    /// Whole batches, from the first one that ends at or after the offset.
-    Batches(Bytes),
-    /// The replica has no records from the offset up to this one: they are deleted, or not copied yet.
-    LacksBelow(i64),
-    /// The replica has a corrupt range from the offset up to this one.
-    DamagedBelow(i64),
-}
 
 /// The replacement of a corrupt range.
 pub(super) struct Patch {
@@ -67,7 +56,9 @@ impl Patch {
             if header.base_offset < first || !self.wanted.contains(&header.last_offset()) || !belongs(&header) {
                 break;
             }
-            self.lost.iter_mut().for_each(|lost| lost.end = lost.end.min(header.base_offset));
+            for lost in &mut self.lost {
+                lost.end = lost.end.min(header.base_offset);
+            }
             self.lost.retain(|lost| !lost.is_empty());
             self.wanted.start = header.next_offset();
             self.batches.push((header, Bytes::copy_from_slice(batch)));

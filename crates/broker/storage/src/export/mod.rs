@@ -7,13 +7,12 @@ use bytes::Bytes;
 use protocol::records::{BatchError, BatchHeader, Batches};
 use thiserror::Error;
 
-use super::Log;
-use super::read::{Load, run_from};
 use crate::error::StorageError;
 use crate::files::leader_epochs::EpochStart;
 use crate::files::producer_snapshot;
 use crate::files::transaction_index::AbortedTransaction;
-use crate::segment::{Segment, check_within};
+use crate::log::{Load, Log, run_from};
+use crate::segment::check_within;
 
 /// Why an export has failed. Discard all its batches.
 #[derive(Debug, Error)]
@@ -27,17 +26,6 @@ pub enum ExportError {
     /// A damaged segment is a suspect now.
     #[error("cannot read the local records: {0}. The upload follows their repair, which `yeoul scrub --status` shows")]
     Storage(#[from] StorageError),
-}
-
-/// The part of a segment from some offset on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SegmentPart {
-    /// Exclusive.
-    pub end_offset: i64,
-    /// The size of the part's batches.
-    pub bytes: u64,
-    /// Of the whole segment, in milliseconds. The time of the last write if no record has a timestamp.
-    pub largest_timestamp: i64,
 }
 
 /// A running export. All its functions block on disk I/O.
@@ -60,45 +48,12 @@ pub struct Exported {
     pub producers: Bytes,
 }
 
-impl Log {
-    /// Describes the segments from an offset on. The last part is the active segment, whose size includes the batches in memory.
-    /// Blocks on disk I/O.
-    ///
-    /// # Errors
-    /// A file is unreadable.
-    pub fn parts_from(&self, offset: i64) -> Result<Vec<SegmentPart>, StorageError> {
-        self.in_segments(|| {
-            let segments = self.segments_from(offset);
-            let parts = segments.iter().map(|segment| segment.borrow_file(|| part_of(segment, offset)));
-            let mut parts = parts.collect::<Result<Vec<_>, _>>()?;
-            parts.iter_mut().zip(segments.iter().skip(1)).for_each(|(part, next)| part.end_offset = next.base_offset());
-            if let Some(active) = parts.last_mut() {
-                let tail = self.tail.read();
-                active.bytes += tail.since(active.end_offset.max(offset)).map(|it| it.bytes.len() as u64).sum::<u64>();
-            }
-            Ok(parts)
-        })
-    }
-
-    /// Begins to export a leader's records. They must end between two batches, at or below the high watermark.
-    pub fn export(self: &Arc<Self>, offsets: Range<i64>, leader_epoch: i32) -> Export {
-        Export { log: Arc::clone(self), next_offset: offsets.start, offsets, leader_epoch, epochs: Vec::new() }
-    }
-}
-
-fn part_of(segment: &Segment, offset: i64) -> Result<SegmentPart, StorageError> {
-    let (size, end_offset) = segment.extent();
-    let position = match (offset > segment.base_offset()).then(|| segment.locate(offset, size)) {
-        Some(Ok(first)) => first.map_or(size, |first| first.position),
-        // Too many bytes would let retention delete too much. One byte lets the upload meet the damage.
-        Some(Err(_)) => size.saturating_sub(1),
-        None => 0,
-    };
-    let largest_timestamp = if size == 0 { -1 } else { segment.largest_timestamp()? };
-    Ok(SegmentPart { end_offset, bytes: size - position, largest_timestamp })
-}
-
 impl Export {
+    /// Begins to export a leader's records. They must end between two batches, at or below the high watermark.
+    pub fn new(log: &Arc<Log>, offsets: Range<i64>, leader_epoch: i32) -> Export {
+        Export { log: Arc::clone(log), next_offset: offsets.start, offsets, leader_epoch, epochs: Vec::new() }
+    }
+
     /// Returns all aborted transactions that overlap the offsets, also those that end later. The records must be stable.
     ///
     /// # Errors
@@ -106,12 +61,9 @@ impl Export {
     pub fn aborted(&self) -> Result<Vec<AbortedTransaction>, ExportError> {
         // Each attempt would otherwise upload the batches before a known corrupt range again.
         for range in self.log.corrupt_ranges().into_iter().filter(|range| range.start < self.offsets.end) {
-            self.log.check_whole(range.start.max(self.offsets.start)).map_err(StorageError::from)?;
+            self.log.segments().check_whole(range.start.max(self.offsets.start)).map_err(StorageError::from)?;
         }
-        // The last stable offset hides a transaction below the local start.
-        let is_stable = || {
-            self.offsets.end <= self.log.last_stable_offset() && !self.log.offsets.has_unstable_below(self.offsets.end)
-        };
+        let is_stable = || self.log.is_stable_below(self.offsets.end);
         let was_stable = is_stable();
         let aborted = self.checked(self.log.verified_aborted(self.offsets.start, self.offsets.end))?;
         if was_stable && is_stable() { aborted.ok_or(ExportError::Unverified) } else { Err(ExportError::Changed) }
@@ -122,7 +74,7 @@ impl Export {
     /// # Errors
     /// See [`ExportError`].
     pub fn read(&mut self) -> Result<Option<Bytes>, ExportError> {
-        let run = match self.log.segment_holding(self.next_offset) {
+        let run = match self.log.segments().holding(self.next_offset) {
             _ if self.next_offset >= self.offsets.end => Ok(None),
             Some(segment) => segment.borrow_file(|| self.read_run()),
             // A new log has its first batches only in the tail.
@@ -144,18 +96,18 @@ impl Export {
     /// A truncation or a deletion can overtake a read, and then also explains its error.
     fn checked<T>(&self, result: Result<T, StorageError>) -> Result<T, ExportError> {
         let Export { log, offsets, .. } = self;
-        let leads = log.writer.lock().leadership.led_epoch() == Some(self.leader_epoch) && !log.is_deleted();
+        let leads = log.led_epoch() == Some(self.leader_epoch) && !log.is_deleted();
         let has_records = log.local_log_start_offset() <= offsets.start && offsets.end <= log.high_watermark();
         if leads && has_records { Ok(result?) } else { Err(ExportError::Changed) }
     }
 
     fn read_run(&mut self) -> Result<Option<Bytes>, StorageError> {
-        self.log.check_whole(self.next_offset)?;
+        self.log.segments().check_whole(self.next_offset)?;
         let data = self.log.read_visible(&run_from(self.next_offset), self.offsets.end)?;
         let run = self.log.load_with(data, Load::Verified)?;
         for batch in Batches::new(run.as_deref().unwrap_or_default()) {
             let accepted = batch.and_then(|(header, _)| self.accept(header.following(self.next_offset)));
-            accepted.map_err(|fault| self.log.damage_at(self.next_offset, fault))?;
+            accepted.map_err(|fault| self.log.segments().damage_at(self.next_offset, fault))?;
         }
         Ok(run.filter(|run| !run.is_empty()))
     }

@@ -1,16 +1,17 @@
-//! Errors of log compaction.
+//! Errors of a rewrite.
 
 use protocol::records::BatchError;
 use thiserror::Error;
 
 use crate::error::StorageError;
 use crate::files::FileError;
+use crate::log::ReplaceError;
 use crate::segment::SegmentError;
 
-/// The reason why cleaning a log failed. Segments that were already replaced stay compacted.
+/// The reason why a rewrite failed. The segments that it has committed stay in the log.
 #[derive(Debug, Error)]
-pub(crate) enum CleanError {
-    /// The log was closed, deleted or changed, its topic is no longer compacted, or the cleaner stops.
+pub(crate) enum RewriteError {
+    /// The log is busy, closed, deleted or changed, its topic is no longer compacted, or the cleaner stops.
     #[error("the cleaning was canceled")]
     Canceled,
     /// A segment cannot be read to its end.
@@ -32,29 +33,39 @@ pub(crate) enum CleanError {
         /// Base offset of the segment.
         segment: i64,
     },
-    /// Replacing segments failed. The next start completes it.
+    /// The disk has failed among the renames of a commit. The next start completes or reverts them.
     #[error("cannot replace segments: {0}")]
-    Replace(StorageError),
+    Interrupted(StorageError),
     /// The disk is full or failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
 }
 
-impl CleanError {
+impl RewriteError {
     /// Returns whether another attempt would fail too.
-    pub(super) fn is_lasting(&self) -> bool {
+    pub(crate) fn is_lasting(&self) -> bool {
         match self {
-            CleanError::Unreadable { .. } | CleanError::TooLarge { .. } | CleanError::Replace(_) => true,
-            CleanError::Storage(StorageError::Segment(error)) => {
+            RewriteError::Unreadable { .. } | RewriteError::TooLarge { .. } | RewriteError::Interrupted(_) => true,
+            RewriteError::Storage(StorageError::Segment(error)) => {
                 !matches!(**error, SegmentError::Io { .. } | SegmentError::Index(FileError::Io { .. }))
             }
-            CleanError::Canceled | CleanError::IncompleteIndex(_) | CleanError::Storage(_) => false,
+            RewriteError::Canceled | RewriteError::IncompleteIndex(_) | RewriteError::Storage(_) => false,
         }
     }
 }
 
-impl From<SegmentError> for CleanError {
-    fn from(error: SegmentError) -> CleanError {
-        CleanError::Storage(error.into())
+impl From<SegmentError> for RewriteError {
+    fn from(error: SegmentError) -> RewriteError {
+        RewriteError::Storage(error.into())
+    }
+}
+
+impl From<ReplaceError> for RewriteError {
+    fn from(error: ReplaceError) -> RewriteError {
+        match error {
+            ReplaceError::Outdated => RewriteError::Canceled,
+            ReplaceError::Storage(error) => RewriteError::Storage(error),
+            ReplaceError::Interrupted(error) => RewriteError::Interrupted(error),
+        }
     }
 }

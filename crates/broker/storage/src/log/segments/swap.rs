@@ -1,4 +1,4 @@
-//! Replaces segments with a compacted one. After a crash at any time, the log is complete. As in Kafka, the suffixes of the files show how
+//! Replaces segments with a rewritten one. After a crash at any time, the log is complete. As in Kafka, the suffixes of the files show how
 //! far the replacement got.
 //!
 //! | step | files | after a crash |
@@ -20,7 +20,7 @@ use crate::files::names::{self, SEGMENT_FILES};
 use crate::segment::{FileState, PartitionDir, Segment};
 
 /// Replaces `originals` with a segment whose files are complete and flushed.
-pub(crate) fn replace_files(
+pub(super) fn replace_files(
     partition_dir: &PartitionDir,
     originals: &[Arc<Segment>],
     cleaned: &Segment,
@@ -139,6 +139,6 @@ fn replaced(base_offset: i64, end_offset: i64, entries: &[DirEntry]) -> impl Ite
 }
 
 /// Returns the files of replaced segments.
-pub(crate) fn deleted_files(originals: &[Arc<Segment>]) -> Vec<PathBuf> {
+pub(super) fn deleted_files(originals: &[Arc<Segment>]) -> Vec<PathBuf> {
     originals.iter().flat_map(|original| SEGMENT_FILES.map(|suffix| original.path(suffix))).collect()
 }

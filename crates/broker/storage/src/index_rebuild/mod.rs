@@ -1,55 +1,30 @@
-//! Rebuilds transaction indexes from the batches.
+//! Rebuilds transaction indexes from the batches. `docs/decisions/transaction-index.md` has the reasons.
 
 use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use host::threads::MutexGuard;
-
-use super::Log;
-use super::producer_state::is_current;
-use super::segments::DestageState;
 use crate::error::StorageError;
 use crate::files::names;
+use crate::log::{Log, LogVersion, PinnedSegment, is_snapshot_current};
 use crate::segment::{MarkerScan, OpenTransactions, Segment, SegmentError, Trust};
 
 /// Writes to the active segment wait while a rebuild reads its last bytes.
 const LOCKED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Receives the number of bytes that a rebuild has read, and can wait for a rate limit. Returns whether the rebuild may continue.
-type OnProgress<'a> = &'a dyn Fn(usize) -> bool;
+/// Rebuilds the transaction indexes of one log that have no valid checksum.
+pub(crate) struct IndexRebuild<'a> {
+    pub(crate) log: &'a Log,
+    /// Receives the number of bytes read, and can wait for a rate limit. Returns whether the rebuild may continue.
+    pub(crate) on_progress: &'a dyn Fn(usize) -> bool,
+}
 
-impl Log {
-    /// Lets the thread of the log directory rebuild an index without a checksum.
-    pub(super) fn queue_rebuild(&self, segment: &Arc<Segment>) {
-        if segment.change_trust(&[Trust::Unverified], Trust::Queued) {
-            self.context.rebuilds.add(self.id.topic_partition(), Arc::downgrade(segment));
-        }
-    }
-
-    /// Withdraws the index checksums of all segments, because the batches contradict one of them.
-    pub(crate) fn distrust_indexes(&self) -> Result<(), StorageError> {
-        let segments = self.segments.read().clone();
-        Ok(segments.iter().try_for_each(|segment| segment.distrust_index())?)
-    }
-
-    /// Allows further rebuilds, because the segment with the damaged batch may be gone.
-    pub(super) fn retry_rebuilds(&self) {
-        for segment in self.segments.read().iter() {
-            segment.change_trust(&[Trust::Unverifiable], Trust::Unverified);
-        }
-    }
-
+impl IndexRebuild<'_> {
     /// Rebuilds the index of a segment unless it has a valid checksum, or a damaged batch prevents that. Returns `false` after a cancellation: by
     /// `on_progress`, a truncation or a deletion. Blocks on disk I/O.
-    pub(crate) fn verify_transaction_index(
-        &self,
-        segment: &Segment,
-        on_progress: OnProgress<'_>,
-    ) -> Result<bool, StorageError> {
+    pub(crate) fn verify(&self, segment: &Segment) -> Result<bool, StorageError> {
         let (base_offset, mut is_canceled) = (segment.base_offset(), false);
         let damaged = self.meets_damage(|| {
-            is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset, on_progress)?;
+            is_canceled = segment.needs_rebuild()? && !self.rebuild_indexes(base_offset)?;
             Ok(())
         });
         let trust = if matches!(damaged, Ok(true)) { Trust::Unverifiable } else { Trust::Unverified };
@@ -59,17 +34,17 @@ impl Log {
 
     /// Runs a scan. Returns whether a damaged batch has stopped it, and then logs an error.
     fn meets_damage(&self, scan: impl FnOnce() -> Result<(), StorageError>) -> Result<bool, StorageError> {
-        let segment_truncations = self.destage.lock().segment_truncations;
+        let version = self.log.segments().settled_version();
         let error = match scan() {
             Err(StorageError::Segment(error)) if matches!(*error, SegmentError::Corrupt { .. }) => error,
             scanned => return scanned.map(|()| false),
         };
-        if self.destage.lock().segment_truncations != segment_truncations {
+        if self.log.segments().settled_version().were_segments_truncated_since(version) {
             return Ok(false);
         }
-        self.suspect_file_of(&error);
+        self.log.segments().suspect_file_of(&error);
         tracing::error!(
-            log = %self.id, %error,
+            log = %self.log.id(), %error,
             "the broker cannot rebuild a transaction index, because a damaged batch may be a marker. read_committed consumers fail at the \
              transactions that are open there, until the batch is repaired. Run `yeoul scrub`"
         );
@@ -78,20 +53,19 @@ impl Log {
 
     /// Scans the segment with a base offset, and earlier ones if their open transactions are unknown. Rebuilds each index that has no
     /// checksum. Returns `false` after a cancellation.
-    fn rebuild_indexes(&self, base_offset: i64, on_progress: OnProgress<'_>) -> Result<bool, SegmentError> {
-        let segment_truncations = self.destage.lock().segment_truncations;
+    fn rebuild_indexes(&self, base_offset: i64) -> Result<bool, SegmentError> {
+        let version = self.log.segments().settled_version();
         let Some((mut segment, open)) = self.scan_start(base_offset) else { return Ok(false) };
         let mut scan = MarkerScan::after(&open);
         loop {
-            self.check_continues(&segment)?;
-            let scanned =
-                segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, segment_truncations, on_progress));
-            let Some(_state) = scanned? else { return Ok(false) };
+            self.log.segments().check_continues(&segment)?;
+            let scanned = segment.borrow_file(|| self.scan_to_end(&segment, &mut scan, version));
+            let Some(_pinned) = scanned? else { return Ok(false) };
             if segment.aborted()?.is_none() {
                 replace_index(&segment, &scan)?;
             }
             scan.forget_ended();
-            let next = self.segment_after(&segment);
+            let next = self.log.segments().after(&segment);
             if let Some(next) = &next {
                 next.set_open_at_start(scan.open());
             }
@@ -104,29 +78,34 @@ impl Log {
 
     /// Returns the last segment up to an offset whose open transactions are known.
     fn scan_start(&self, offset: i64) -> Option<(Arc<Segment>, OpenTransactions)> {
-        let segments = self.segments.read().clone();
+        let segments = self.log.segments().all();
         let (first, later) = segments.split_first()?;
         let mut candidates = later.iter().rev().filter(|segment| segment.base_offset() <= offset);
         let known = candidates.find_map(|segment| {
-            let open = segment.open_at_start().filter(|open| is_current(open, segment.base_offset(), &segments))?;
+            let open =
+                segment.open_at_start().filter(|open| is_snapshot_current(open, segment.base_offset(), &segments))?;
             Some((segment.clone(), open))
         });
         // A repair can restore the records before the first segment. Compaction can have removed their markers.
-        let open_at_first = || first.open_at_start().filter(|_| !self.may_be_compacted()).unwrap_or_default();
+        let open_at_first =
+            || first.open_at_start().filter(|_| !self.log.segments().may_be_compacted()).unwrap_or_default();
         known.or_else(|| Some((first.clone(), open_at_first())))
     }
 
-    /// Adds all batches of a segment to a scan. Returns the lock that keeps the segment unchanged, or `None` after a cancellation.
+    /// Adds all batches of a segment to a scan. Keeps the segment unchanged from then on. Returns `None` after a cancellation.
     fn scan_to_end(
         &self,
         segment: &Arc<Segment>,
         scan: &mut MarkerScan,
-        segment_truncations: u64,
-        on_progress: OnProgress<'_>,
-    ) -> Result<Option<MutexGuard<'_, DestageState>>, SegmentError> {
+        version: LogVersion,
+    ) -> Result<Option<PinnedSegment<'_>>, SegmentError> {
         let (mut position, is_canceled) = (0, Cell::new(false));
         let cancels_after = |bytes: u64| {
-            is_canceled.set(is_canceled.get() || self.is_canceling_rebuilds() || !on_progress(bytes as usize));
+            if is_canceled.get() {
+                return true;
+            }
+            let may_continue = !self.log.segments().is_canceling_rebuilds() && (self.on_progress)(bytes as usize);
+            is_canceled.set(!may_continue);
             is_canceled.get()
         };
         while segment.size().saturating_sub(position) > LOCKED_BYTES_MAX && !is_canceled.get() {
@@ -138,18 +117,9 @@ impl Log {
         if cancels_after(segment.size().saturating_sub(position)) {
             return Ok(None);
         }
-        // Appends to the segment, its truncation and its deletion need this lock.
-        let state = self.destage.lock();
-        let is_in_log = self.segments.read().iter().any(|known| Arc::ptr_eq(known, segment));
-        if state.segment_truncations != segment_truncations || !is_in_log || self.is_canceling_rebuilds() {
-            return Ok(None);
-        }
-        segment.scan_markers(scan, position, &|_| false).map(|_| Some(state))
-    }
-
-    /// Can become false again, because a frozen log is closed until it thaws.
-    fn is_canceling_rebuilds(&self) -> bool {
-        self.is_closed() || self.is_deleted() || self.context.rebuilds.is_stopping.load(Ordering::Acquire)
+        let Some(pinned) = self.log.segments().pin_for_rebuild(segment, version) else { return Ok(None) };
+        segment.scan_markers(scan, position, &|_| false)?;
+        Ok(Some(pinned))
     }
 }
 

@@ -1,0 +1,212 @@
+//! Puts a rewritten segment into the log. The module `rewrite` has the steps before this one.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use host::OpenMode;
+
+use super::swap::{deleted_files, replace_files};
+use super::version::LogVersion;
+use super::{LockedSegments, LogSegments};
+use crate::error::StorageError;
+use crate::files::{names, remove_if_there};
+use crate::segment::{CorruptRange, Findings, Segment};
+
+/// What a rewritten segment replaces.
+pub(crate) enum Replacement<'a> {
+    /// Adjacent segments, which end at `end_offset`.
+    Compacted { originals: &'a [Arc<Segment>], end_offset: i64 },
+    /// A segment that has erased records.
+    Erased { original: &'a Arc<Segment> },
+    /// Damaged or missing records. The offsets in `unfilled` follow the new batches, and need another repair.
+    Repaired { place: RepairPlace<'a>, unfilled: Vec<Range<i64>> },
+}
+
+/// The place of a repaired segment in the list.
+pub(crate) enum RepairPlace<'a> {
+    /// This segment is damaged.
+    InsteadOf(&'a Arc<Segment>),
+    /// This segment is whole, and its successor is missing.
+    After(&'a Arc<Segment>),
+    /// The first segments are missing.
+    AtStart(&'a CorruptRange),
+}
+
+/// Why the segments have not taken the result of a rewrite.
+pub(crate) enum ReplaceError {
+    /// The log has changed since the rewrite began.
+    Outdated,
+    /// The disk has failed before any file was renamed.
+    Storage(StorageError),
+    /// The disk has failed among the renames. The next start completes or reverts them.
+    Interrupted(StorageError),
+}
+
+/// Whether a log can begin a rewrite. Only one runs at a time, because all use the same names for their files.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RewriteState {
+    Idle = 0,
+    Running,
+    /// A replacement was [interrupted](ReplaceError::Interrupted). The next start needs its files.
+    Interrupted,
+}
+
+/// The current [`RewriteState`].
+#[derive(Default)]
+pub(crate) struct RewriteSlot(AtomicU8);
+
+impl RewriteSlot {
+    pub(crate) fn is(&self, state: RewriteState) -> bool {
+        self.0.load(Ordering::Acquire) == state as u8
+    }
+
+    /// Returns whether the slot was idle. The caller must then [`release`](Self::release) it.
+    pub(crate) fn try_take(&self) -> bool {
+        let idle = RewriteState::Idle as u8;
+        self.0.compare_exchange(idle, RewriteState::Running as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+
+    pub(crate) fn release(&self, next: RewriteState) {
+        self.0.store(next as u8, Ordering::Release);
+    }
+}
+
+impl LogSegments {
+    pub(crate) fn rewrite_slot(&self) -> &RewriteSlot {
+        &self.rewrite
+    }
+
+    /// Puts a segment with flushed `.cleaned` files into the log. Refuses if the log was truncated since `version`, is
+    /// closed, or no longer has the originals. A truncation and a deletion need the same lock, so neither can intervene.
+    pub(crate) fn replace(
+        &self,
+        version: LogVersion,
+        new: &Segment,
+        replacement: &Replacement<'_>,
+    ) -> Result<(), ReplaceError> {
+        let mut locked = self.lock();
+        if self.is_truncated_since(version) {
+            return Err(ReplaceError::Outdated);
+        }
+        let position = self.position_for(replacement).ok_or(ReplaceError::Outdated)?;
+        if !self.state.status.is_open() {
+            return Err(ReplaceError::Outdated);
+        }
+        let sealed = self.sealed_for(new, replacement);
+        locked.swap_in(position, new, sealed)?;
+        if let Replacement::Repaired { place, .. } = replacement {
+            self.forget_damage(place, new);
+        }
+        Ok(())
+    }
+
+    /// Returns the part of the list to replace, which is empty for an insertion. `None` if the replacement is outdated.
+    fn position_for(&self, replacement: &Replacement<'_>) -> Option<Range<usize>> {
+        match replacement {
+            Replacement::Compacted { originals, .. } => {
+                let position = self.position_of(originals)?;
+                let is_wanted = self.state.config.load().compacted && !self.state.offsets.is_truncating();
+                is_wanted.then_some(position)
+            }
+            Replacement::Erased { original }
+            | Replacement::Repaired { place: RepairPlace::InsteadOf(original), .. } => {
+                self.position_of(std::slice::from_ref(original))
+            }
+            Replacement::Repaired { place: RepairPlace::After(previous), .. } => {
+                let end = self.position_of(std::slice::from_ref(previous))?.end;
+                Some(end..end)
+            }
+            Replacement::Repaired { place: RepairPlace::AtStart(missing), .. } => {
+                (self.missing_start()? == **missing).then_some(0..0)
+            }
+        }
+    }
+
+    /// Returns the segment through which readers will use the files of `new`. It reaches up to the next segment.
+    fn sealed_for(&self, new: &Segment, replacement: &Replacement<'_>) -> Segment {
+        let sealed =
+            |size, end_offset| Segment::sealed(self.partition_dir.clone(), new.base_offset(), size, end_offset);
+        match replacement {
+            Replacement::Compacted { end_offset, .. } => sealed(new.size(), *end_offset),
+            Replacement::Erased { .. } => sealed(new.size(), self.end_of(new)),
+            Replacement::Repaired { unfilled, .. } => {
+                let positions = new.size()..new.size();
+                let at_end =
+                    |offsets| CorruptRange { offsets, positions: positions.clone(), ..CorruptRange::default() };
+                let corrupt_ranges = unfilled.iter().cloned().map(at_end).collect();
+                let repaired = sealed(new.size(), self.end_of(new));
+                repaired.set_findings(Findings { corrupt_ranges, is_complete: true, ..Findings::default() });
+                repaired
+            }
+        }
+    }
+
+    fn forget_damage(&self, place: &RepairPlace<'_>, new: &Segment) {
+        match place {
+            RepairPlace::InsteadOf(original) => self.remove_mark_of_damage(original.base_offset()),
+            RepairPlace::After(previous) => {
+                previous.end_at(new.base_offset());
+                self.remove_mark_of_damage(previous.base_offset());
+            }
+            RepairPlace::AtStart(_) => {}
+        }
+        self.retry_rebuilds();
+    }
+
+    /// Creates the log file of a segment if somebody has deleted it, because a roll and a replacement need it.
+    pub(crate) fn restore_name(&self, segment: &Arc<Segment>) -> Result<(), ReplaceError> {
+        let _locked = self.lock();
+        let path = segment.path(names::LOG);
+        if self.position_of(std::slice::from_ref(segment)).is_none() || self.state.status.is_deleted() {
+            return Err(ReplaceError::Outdated);
+        }
+        let created = self.partition_dir.disk.open(&path, OpenMode::ReadWrite);
+        created.map(drop).map_err(|source| ReplaceError::Storage(StorageError::io(&path, source)))
+    }
+
+    /// Removes former segments without their usual delay. A reader keeps its open file.
+    pub(crate) fn remove_leftovers(&self) -> Result<(), StorageError> {
+        let disk = &*self.partition_dir.disk;
+        let entries =
+            disk.list(&self.partition_dir.path).map_err(|source| StorageError::io(&self.partition_dir.path, source))?;
+        let ending = |suffix: &'static str| entries.iter().filter(move |entry| entry.name.ends_with(suffix));
+        for entry in ending(names::DELETED).chain(ending(names::CLEANED)) {
+            remove_if_there(disk, &self.partition_dir.path.join(&entry.name))?;
+        }
+        self.sync_partition_dir()
+    }
+
+    /// The cleanup policy of a topic can change after a cleaning.
+    pub(crate) fn may_be_compacted(&self) -> bool {
+        self.state.config.load().compacted || self.state.context.cleaned_offset(&self.state.id).is_some()
+    }
+
+    /// Makes the cleaner read the keys from an offset on again.
+    pub(crate) fn lower_cleaned_offset(&self, offset: i64) -> Result<(), StorageError> {
+        self.state.context.lower_cleaned_offsets([(&self.state.id, offset)])
+    }
+}
+
+impl LockedSegments<'_> {
+    /// Replaces a part of the list with the files of `new`: first on disk, then in memory. Readers then use `sealed`.
+    fn swap_in(&mut self, position: Range<usize>, new: &Segment, sealed: Segment) -> Result<(), ReplaceError> {
+        let originals = self.segments.list.read()[position.clone()].to_vec();
+        let end_offset = sealed.next_offset();
+        sealed.take_max_timestamp_of(new);
+        new.seal().map_err(|error| ReplaceError::Storage(error.into()))?;
+        replace_files(&self.segments.partition_dir, &originals, new).map_err(ReplaceError::Interrupted)?;
+        self.segments.list.write().splice(position, [Arc::new(sealed)]);
+        self.segments.version.count_replacement(&self.destage);
+        // After a crash, some of the segments can still be marked as not flushed.
+        let is_original = |segment: &Arc<Segment>| originals.iter().any(|known| Arc::ptr_eq(known, segment));
+        self.destage.unsynced.retain(|segment| !is_original(segment));
+        for original in originals.iter().skip(1) {
+            self.segments.remove_snapshot(original.base_offset());
+        }
+        // The tail still contains the original batches.
+        self.state.evict_below(end_offset);
+        self.segments.remove_later(deleted_files(&originals));
+        Ok(())
+    }
+}

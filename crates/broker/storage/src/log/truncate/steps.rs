@@ -1,0 +1,254 @@
+//! The steps of a truncation, in their order. Many logs can share the steps that flush a common file.
+
+use std::sync::Arc;
+
+use crate::context::{Context, in_parallel};
+use crate::error::StorageError;
+use crate::journal::{Entry, EntryKind, Lsn};
+use crate::log::append::check_offset;
+use crate::log::replica::Role;
+use crate::log::{AppendError, Log, PendingAppend, Writer};
+use crate::segment::SegmentError;
+
+/// A truncation that has begun. [`run`](Truncation::run) completes it.
+#[must_use]
+pub(crate) struct Truncation {
+    log: Arc<Log>,
+    /// The new end of the log.
+    offset: i64,
+    removes: Removes,
+    /// Whether this is a follower's first attempt, so that neither the log nor the journal has changed yet.
+    can_cancel: bool,
+    /// All appends before the truncation.
+    earlier_appends: PendingAppend,
+}
+
+/// The records that a truncation removes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removes {
+    /// The log ends early enough. The truncation only waits for the earlier appends.
+    Nothing,
+    /// Those from the new end on.
+    Suffix,
+    /// The log start offset moves to the new end too.
+    All,
+}
+
+/// Step 1.
+impl Truncation {
+    /// Begins to remove the records from `offset` on. The log must follow in `leader_epoch`. `None` allows any role.
+    pub(crate) fn begin(log: &Arc<Log>, offset: i64, leader_epoch: Option<i32>) -> Result<Truncation, AppendError> {
+        // Only a negative offset is invalid. One above the end of the log removes nothing.
+        check_offset(offset.min(0))?;
+        let writer = log.writer.lock();
+        if let Some(leader_epoch) = leader_epoch {
+            writer.leadership.check(Role::Follower, leader_epoch)?;
+        }
+        if offset >= log.log_end_offset() && !log.is_truncating() {
+            return Ok(Truncation::without_records(log, &writer, offset)?);
+        }
+        let removes = if offset < log.local_log_start_offset() { Removes::All } else { Removes::Suffix };
+        let can_cancel = leader_epoch.is_some() && !log.is_truncating();
+        let begun = Truncation::reject_appends(log, &writer, offset, removes)?;
+        Ok(Truncation { can_cancel, ..begun })
+    }
+
+    /// Begins to remove all records of a follower, which then starts at `offset`.
+    pub(crate) fn begin_full(log: &Arc<Log>, offset: i64, leader_epoch: i32) -> Result<Truncation, AppendError> {
+        check_offset(offset)?;
+        let writer = log.writer.lock();
+        writer.leadership.check(Role::Follower, leader_epoch)?;
+        let begun = Truncation::reject_appends(log, &writer, offset, Removes::All)?;
+        if log.state.must_use_journal() {
+            // The journal can hold the deletion of an earlier log of this partition. Recovery would apply it to this
+            // empty log.
+            log.state.context.journal.submit(log.entry(EntryKind::Create, 0))?;
+        }
+        Ok(begun)
+    }
+
+    /// Like [`begin_full`](Self::begin_full), for the copy of a log that moves to another log directory.
+    pub(super) fn begin_full_of_copy(copy: &Arc<Log>, offset: i64) -> Result<Truncation, StorageError> {
+        Truncation::reject_appends(copy, &copy.writer.lock(), offset, Removes::All)
+    }
+
+    /// Removes only the leader epochs that have no records.
+    fn without_records(log: &Arc<Log>, _writer: &Writer, offset: i64) -> Result<Truncation, StorageError> {
+        log.state.check_intact()?;
+        // The journal can contain lost appends until it works again. They would return at the next start.
+        if let Some(refusal) = log.state.context.essential_refusal() {
+            return Err(refusal);
+        }
+        log.state.epochs.write().truncate_from_end(offset);
+        let earlier_appends = log.pending_to_end();
+        Ok(Truncation { log: log.clone(), offset, removes: Removes::Nothing, can_cancel: false, earlier_appends })
+    }
+
+    /// Marks the log as truncating. The writer's lock ensures that no append is running.
+    fn reject_appends(
+        log: &Arc<Log>,
+        _writer: &Writer,
+        mut offset: i64,
+        mut removes: Removes,
+    ) -> Result<Truncation, StorageError> {
+        log.state.check_intact()?;
+        let offsets = &log.state.offsets;
+        let local_start = offsets.log_start();
+        // The journal entry of a failed truncation remains, so this one must remove at least as much.
+        if removes == Removes::Suffix
+            && let Some(unfinished_end) = offsets.truncating_to()
+        {
+            if unfinished_end < local_start {
+                offset = local_start;
+                removes = Removes::All;
+            } else {
+                offset = offset.min(unfinished_end);
+            }
+        }
+        if removes == Removes::All {
+            offsets.begin_full_truncation();
+        } else {
+            offsets.begin_truncation(offset);
+        }
+        let earlier_appends = log.pending_to_end();
+        Ok(Truncation { log: log.clone(), offset, removes, can_cancel: false, earlier_appends })
+    }
+}
+
+/// Steps 2 to 6.
+impl Truncation {
+    /// Completes the truncation. Blocks on disk I/O.
+    pub(super) fn run(self) -> Result<(), StorageError> {
+        let context = Arc::clone(&self.log.state.context);
+        Truncation::run_all(&context, vec![self])
+    }
+
+    /// Completes truncations in one log directory. They share the write of the journal and the checkpoint files.
+    pub(crate) fn run_all(context: &Context<Log>, truncations: Vec<Truncation>) -> Result<(), StorageError> {
+        Truncation::run_steps(context, truncations).inspect_err(|error| context.handle_disk_error(error))
+    }
+
+    fn run_steps(context: &Context<Log>, mut truncations: Vec<Truncation>) -> Result<(), StorageError> {
+        // Step 2 continues after an error, because only the first attempt can release a damaged log for its repair.
+        let mut prepared = Ok(());
+        for truncation in &mut truncations {
+            let result = truncation.prepare();
+            prepared = prepared.and(result);
+        }
+        prepared?;
+        truncations.retain(|truncation| truncation.removes != Removes::Nothing);
+        if truncations.is_empty() {
+            return Ok(());
+        }
+        // The cleaner must read the new records at these offsets.
+        context.lower_cleaned_offsets(truncations.iter().map(|it| (it.log.id(), it.kept_end())))?;
+
+        // Step 3 holds no lock of the logs: the journal may be waiting for a checkpoint, which needs them.
+        let last_entry = context.journal.submit_all(truncations.iter().flat_map(Truncation::entries))?;
+        context.journal.wait_durable(last_entry)?;
+
+        // Step 4.
+        in_parallel(&truncations, || |truncation: &Truncation| truncation.apply(last_entry))?;
+
+        // Step 5. A start after a crash would take new records below the old offsets for flushed and committed.
+        context.store_recovery_points()?;
+        context.lower_high_watermarks()?;
+
+        // Step 6.
+        for truncation in &truncations {
+            truncation.accept_appends();
+        }
+        Ok(())
+    }
+
+    /// Determines the final end of the log, and makes the records below it durable.
+    fn prepare(&mut self) -> Result<(), StorageError> {
+        self.earlier_appends.wait()?;
+        if self.removes != Removes::Suffix {
+            return Ok(());
+        }
+        let last_start = self.log.writer.lock().last_start;
+        if let Some(lsn) = last_start {
+            // The log start offset must be final. If this entry is lost, the old offset remains.
+            let _ = self.log.state.context.journal.wait_durable(lsn);
+        }
+        let end_offset = self.log.end_below(self.offset).inspect_err(|error| self.cancel_if_damaged(error))?;
+        let local_start = self.log.local_log_start_offset();
+        if end_offset < local_start {
+            // The segments must not end below the log start offset.
+            self.offset = self.offset.min(local_start);
+            self.removes = Removes::All;
+            self.log.state.offsets.begin_full_truncation();
+            return Ok(());
+        }
+        // A trial: `apply` needs the same batches, but would meet their damage only after it has truncated the log.
+        if self.can_cancel
+            && let Err(error) = self.log.rebuild_producers(end_offset)
+        {
+            self.cancel_if_damaged(&error);
+            return Err(if self.log.is_closed() { StorageError::Closed } else { error });
+        }
+        self.offset = end_offset;
+        self.log.state.offsets.begin_truncation(end_offset);
+        self.flush_kept_records()
+    }
+
+    /// The next appends go to the journal, which must not continue after records that only the page cache has.
+    fn flush_kept_records(&self) -> Result<(), StorageError> {
+        if self.log.durable_end_offset() < self.offset {
+            self.log.flush()?;
+        }
+        if self.log.durable_end_offset() < self.offset {
+            // A segment writer writes them again after a failed flush.
+            return Err(StorageError::Failing("the remaining records are not on disk yet".into()));
+        }
+        Ok(())
+    }
+
+    /// Cancels the truncation if a damaged batch hides the new end or its producer state. Only a repair helps then,
+    /// and no repair runs during a truncation.
+    fn cancel_if_damaged(&self, error: &StorageError) {
+        if let StorageError::Segment(error) = error
+            && matches!(**error, SegmentError::Corrupt { .. })
+            && self.can_cancel
+        {
+            self.accept_appends();
+            self.log.segments.suspect_file_of(error);
+        }
+    }
+
+    /// Returns the offset from which all records are removed.
+    fn kept_end(&self) -> i64 {
+        if self.removes == Removes::All { 0 } else { self.offset }
+    }
+
+    /// Returns the journal entries. A full truncation is a truncation to 0, followed by a new log start offset.
+    fn entries(&self) -> Vec<Entry> {
+        let mut entries = vec![self.log.entry(EntryKind::Truncate, self.kept_end())];
+        if self.removes == Removes::All {
+            entries.push(self.log.entry(EntryKind::Start, self.offset));
+        }
+        entries
+    }
+
+    /// Truncates the log after its journal entries are on disk. `lsn` is the number of the last one or a later one.
+    fn apply(&self, lsn: Lsn) -> Result<(), StorageError> {
+        let mut writer = self.log.writer.lock();
+        if self.log.is_closed() {
+            // A copy may replace the log soon, and must then be truncated instead.
+            return Err(StorageError::Closed);
+        }
+        let is_allowed = writer.leadership.led_epoch().is_none() || self.kept_end() >= self.log.high_watermark();
+        assert!(is_allowed, "a truncation of {} lowers the high watermark of its leader", self.log.id());
+        if self.removes == Removes::All {
+            self.log.apply_full_truncation(&mut writer, self.offset, lsn)
+        } else {
+            self.log.apply_truncation(&mut writer, self.offset, lsn)
+        }
+    }
+
+    fn accept_appends(&self) {
+        self.log.state.offsets.end_truncation();
+        self.log.mark_dirty();
+    }
+}
