@@ -1,13 +1,77 @@
-//! Checks the layers of the crate, which the table in `lib.rs` describes. The rules apply to unit tests too.
+//! Checks the layers of `server` and `storage`, which the tables in their `lib.rs` define.
+//! The rules apply to unit tests too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Each of these folders uses only itself and the folders before it.
-const LAYERS: [&str; 7] = ["node", "network", "meters", "security", "log_dirs", "membership", "partitions"];
-/// The folders that use `Broker`.
-const UPPER_FOLDERS: [&str; 5] = ["coordinators", "schemas", "monitoring", "api", "lifecycle"];
+const SERVER: Crate = Crate {
+    name: "server",
+    upper_entries: &["coordinators", "schemas", "monitoring", "api", "lifecycle", "broker.rs", "lib.rs"],
+};
+const STORAGE: Crate = Crate { name: "storage", upper_entries: &["lib.rs"] };
+/// The limit for the files of one folder, without its `mod.rs` and its subfolders.
+const FILES_MAX: usize = 20;
+
+/// A crate of `crates/broker` whose folders are layers.
+struct Crate {
+    name: &'static str,
+    /// The entries of `src` above the numbered layers.
+    upper_entries: &'static [&'static str],
+}
+
+impl Crate {
+    fn path(&self, relative: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name(self.name).join(relative)
+    }
+
+    /// Returns the numbered folders of the table in `lib.rs`, from the lowest on.
+    fn layers(&self) -> Vec<String> {
+        let text = read(&self.path("src/lib.rs"));
+        let folder = |number: usize| text.split_once(&format!("\n//! | {number} |"))?.1.split('`').nth(1);
+        (1..).map_while(folder).map(str::to_owned).collect()
+    }
+
+    /// Returns all files below a folder of `src`.
+    fn sources_in(&self, folder: &str) -> Vec<Source> {
+        let src = self.path("src");
+        let source = |file: &PathBuf| Source::new(file.strip_prefix(&src).expect("the file is in src"), &read(file));
+        files_below(&src.join(folder)).iter().map(source).collect()
+    }
+
+    /// Lists the files of a folder that use other names of the crate's root. Its re-exports count as such names.
+    fn forbidden_uses(&self, folder: &str, allowed: &[String]) -> Vec<String> {
+        let mut found = Vec::new();
+        for source in self.sources_in(folder) {
+            for root in source.used_roots().iter().filter(|root| !allowed.contains(root)) {
+                found.push(format!("{}: {} uses crate::{root}", self.name, source.path.display()));
+            }
+        }
+        found
+    }
+
+    /// Lists the files that add methods to a type of another layer.
+    fn foreign_methods(&self) -> Vec<String> {
+        let layers = self.layers();
+        let sources = self.sources_in("");
+        let mut owners: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+        for source in &sources {
+            for name in source.names_after(&["struct", "enum"]) {
+                owners.entry(name).or_default().insert(source.folder());
+            }
+        }
+        let mut found = Vec::new();
+        for source in &sources {
+            for (name, folders) in source.extended_types().filter_map(|name| owners.get_key_value(name)) {
+                let is_in_layer = folders.iter().any(|folder| layers.contains(folder));
+                if is_in_layer && !folders.contains(&source.folder()) {
+                    found.push(format!("{}: {} adds methods to {name}", self.name, source.path.display()));
+                }
+            }
+        }
+        found
+    }
+}
 
 /// A source file as words, `::` and single signs, without comments and literals.
 struct Source {
@@ -22,7 +86,9 @@ impl Source {
         while !text.is_empty() {
             let skipped = comment_bytes(text).or_else(|| literal_bytes(text));
             let (token, rest) = text.split_at(skipped.unwrap_or_else(|| token_bytes(text)));
-            tokens.extend(skipped.is_none().then(|| token.to_owned()));
+            if skipped.is_none() {
+                tokens.push(token.to_owned());
+            }
             text = rest.trim_start();
         }
         Source { path: path.into(), tokens }
@@ -77,6 +143,17 @@ impl Source {
     fn names_after(&self, keywords: &[&str]) -> impl Iterator<Item = &str> {
         let starts = (0..self.tokens.len()).filter(|index| keywords.contains(&self.tokens[*index].as_str()));
         starts.filter_map(|index| type_name(&self.tokens[index + 1..]))
+    }
+
+    /// Returns the types of the `impl` blocks that implement no trait.
+    fn extended_types(&self) -> impl Iterator<Item = &str> {
+        let starts_item = |index: usize| index == 0 || ["{", "}", ";", "]"].contains(&self.tokens[index - 1].as_str());
+        let starts = (0..self.tokens.len()).filter(move |index| self.tokens[*index] == "impl" && starts_item(*index));
+        starts.filter_map(|index| {
+            let block = &self.tokens[index + 1..];
+            let mut head = block.iter().take_while(|token| *token != "{" && *token != "where");
+            if head.any(|token| token == "for") { None } else { type_name(block) }
+        })
     }
 }
 
@@ -149,83 +226,100 @@ fn type_name(tokens: &[String]) -> Option<&str> {
     path.chunks_exact(2).find(|pair| pair[1] != "::").map(|pair| pair[0].as_str())
 }
 
-fn src() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).expect("the file is text")
 }
 
-/// Returns the entries of a folder. All paths are relative to `src`.
-fn entries(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(src().join(folder)).expect("a folder can be listed");
-    entries.map(|entry| folder.join(entry.expect("a folder can be listed").file_name())).collect()
+fn entries(folder: &Path) -> BTreeSet<PathBuf> {
+    let entries = fs::read_dir(folder).expect("a folder can be listed");
+    entries.map(|entry| entry.expect("a folder can be listed").path()).collect()
 }
 
-fn sources_in(path: &Path) -> Vec<Source> {
-    if src().join(path).is_dir() {
-        return entries(path).iter().flat_map(|entry| sources_in(entry)).collect();
+fn files_below(path: &Path) -> Vec<PathBuf> {
+    if path.is_dir() {
+        entries(path).iter().flat_map(|entry| files_below(entry)).collect()
+    } else {
+        vec![path.to_owned()]
     }
-    vec![Source::new(path, &fs::read_to_string(src().join(path)).expect("a source file is text"))]
 }
 
-/// Fails if a folder uses another name of the crate's root. The re-exports of `lib.rs` count as such names.
-fn assert_uses_only(folder: &str, allowed: &[&str]) {
-    for source in sources_in(Path::new(folder)) {
-        let forbidden = Vec::from_iter(source.used_roots().into_iter().filter(|root| !allowed.contains(&&**root)));
-        assert!(forbidden.is_empty(), "{} uses {forbidden:?}, but may use only {allowed:?}", source.path.display());
-    }
+#[track_caller]
+fn assert_none(violations: &[String]) {
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
 fn each_module_is_in_a_folder_of_the_table() {
-    let expected = LAYERS.iter().chain(&UPPER_FOLDERS).chain(&["broker.rs", "lib.rs"]).map(PathBuf::from);
-    assert_eq!(BTreeSet::from_iter(entries(Path::new(""))), expected.collect());
+    for checked in [SERVER, STORAGE] {
+        let src = checked.path("src");
+        let layers = checked.layers().into_iter().map(|layer| src.join(layer));
+        let upper = checked.upper_entries.iter().map(|entry| src.join(entry));
+        assert_eq!(entries(&src), layers.chain(upper).collect());
+    }
 }
 
 #[test]
-fn a_layer_uses_only_lower_layers_and_never_the_broker() {
-    for (index, layer) in LAYERS.iter().enumerate() {
-        assert_uses_only(layer, &LAYERS[..=index]);
+fn a_layer_uses_only_lower_layers() {
+    let mut violations = Vec::new();
+    for checked in [SERVER, STORAGE] {
+        let layers = checked.layers();
+        for (index, layer) in layers.iter().enumerate() {
+            violations.extend(checked.forbidden_uses(layer, &layers[..=index]));
+        }
     }
+    assert_none(&violations);
 }
 
 #[test]
 fn coordinators_do_not_use_the_apis() {
     // `monitoring` and `lifecycle` use `api`, and could pass it on.
-    assert_uses_only("coordinators", &[&LAYERS[..], &["coordinators", "Broker"]].concat());
-    for source in sources_in(Path::new("coordinators")) {
+    let mut allowed = SERVER.layers();
+    allowed.extend(["coordinators", "Broker"].map(str::to_owned));
+    assert_none(&SERVER.forbidden_uses("coordinators", &allowed));
+    for source in SERVER.sources_in("coordinators") {
         let uses: [&[&str]; 3] = [&["broker", ".", "api"], &[".", "monitoring"], &["let", "Broker"]];
         assert_eq!(uses.iter().find(|tokens| source.contains(tokens)), None, "{}", source.path.display());
     }
-    assert!(
-        !sources_in(Path::new("api")).iter().any(|source| source.names_after(&["impl"]).any(|name| name == "Broker"))
-    );
+    assert!(!SERVER.sources_in("api").iter().any(|source| source.extended_types().any(|name| name == "Broker")));
 }
 
 /// A layer could call such a method without any path to the folder that contains it.
 #[test]
 fn no_folder_adds_methods_to_a_type_of_a_lower_layer() {
-    let sources = sources_in(Path::new(""));
-    let mut owners: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
-    for source in &sources {
-        for name in source.names_after(&["struct", "enum"]) {
-            owners.entry(name).or_default().insert(source.folder());
-        }
-    }
-    for source in &sources {
-        for (name, folders) in source.names_after(&["impl"]).filter_map(|name| owners.get_key_value(name)) {
-            let is_in_layer = folders.iter().any(|folder| LAYERS.contains(&folder.as_str()));
-            let is_trait = source.contains(&["impl", name, "for"]);
-            let is_allowed = !is_in_layer || is_trait || folders.contains(&source.folder());
-            assert!(is_allowed, "{} adds methods to {name} of {folders:?}", source.path.display());
-        }
-    }
+    assert_none(&[SERVER.foreign_methods(), STORAGE.foreign_methods()].concat());
 }
 
 #[test]
 fn no_code_reaches_another_folder_without_a_path() {
     let shortcuts: [&[&str]; 4] = [&["[", "path", "="], &["include", "!"], &["extern", "crate"], &["macro_use"]];
-    for source in sources_in(Path::new("")) {
+    for source in [SERVER, STORAGE].iter().flat_map(|checked| checked.sources_in("")) {
         assert_eq!(shortcuts.iter().find(|tokens| source.contains(tokens)), None, "{}", source.path.display());
     }
+}
+
+#[test]
+fn no_folder_has_too_many_files_side_by_side() {
+    let roots = [SERVER.path("src"), STORAGE.path("src"), STORAGE.path("tests/all")];
+    let mut counts: BTreeMap<PathBuf, usize> = BTreeMap::new();
+    for file in roots.iter().flat_map(|root| files_below(root)).filter(|file| !file.ends_with("mod.rs")) {
+        *counts.entry(file.with_file_name("")).or_default() += 1;
+    }
+    counts.retain(|_, count| *count > FILES_MAX);
+    assert!(counts.is_empty(), "group the files of these folders by topic: {counts:?}");
+}
+
+#[test]
+fn architecture_md_draws_each_layer_of_storage() {
+    let page = read(&STORAGE.path("../../../ARCHITECTURE.md"));
+    for (number, layer) in (1..).zip(STORAGE.layers()) {
+        assert!(page.contains(&format!(" {number}  {layer} ")), "the drawing lacks `{layer}` as layer {number}");
+    }
+}
+
+#[test]
+fn only_a_block_without_a_trait_extends_a_type() {
+    let code = "impl Log {} impl<L: Member> crate::Context<L> { fn f(_: impl Entry) {} } impl<T> Entry for Segment {}";
+    assert_eq!(Vec::from_iter(Source::new("log/mod.rs", code).extended_types()), ["Log", "Context"]);
 }
 
 #[test]
