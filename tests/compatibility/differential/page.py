@@ -62,6 +62,7 @@ Kafka without a metrics receiver does the same.
 Without settings, new topics get [up to three replicas and a minimum of 2](../cluster.md#defaults-for-replication), and DescribeConfigs shows
 these values. Apache Kafka uses 1 for both, and three replicas for internal topics. Its controller also ignores the files of the brokers.
 DescribeConfigs marks [Yeoul's own topic settings](../decisions/topic-settings.md) as read-only, although requests can change them.
+Yeoul refuses to [tier](../tiering.md) `_schemas`, because its registry reads only local records. Apache Kafka treats it like any topic.
 
 | key | API | Kafka {kafka} | Yeoul | cases | clients | other tests |
 |---|---|---|---|---|---|---|
