@@ -52,7 +52,7 @@ impl Call<'_> {
         version.is_some_and(|version| !self.state.referrers(version).is_empty())
     }
 
-    /// Other registries and earlier releases have stored aliases without [`Self::check_alias`].
+    /// Other registries store aliases without [`Self::check_alias`].
     fn is_trusted(&self, name: &str, target: &str) -> bool {
         let is_checked = self.state.setting(KeyType::Config, name).is_some_and(|config| config.is_alias_checked);
         is_checked || !self.caller.has_authorizer || topic_of(name) == topic_of(target)
