@@ -201,14 +201,14 @@ impl Follower {
         if is_there {
             self.continue_fetching(log, false)
         } else {
-            Some(self.start_again_at(log.restart_offset(log_start)))
+            Some(self.start_again_at(log.full_truncation_offset(log_start)))
         }
     }
 
     fn truncate(&mut self, log: &LogOffsets, offset: i64) -> Effect {
         // A truncation would keep the epoch of deleted records that the leader never had.
         if offset < log.start || log.deleted_epoch.is_some() {
-            return self.start_again_at(log.restart_offset(offset));
+            return self.start_again_at(log.full_truncation_offset(offset));
         }
         self.step = Step::Truncating;
         Effect::Truncate { offset, leader_epoch: self.leader_epoch }
@@ -216,7 +216,7 @@ impl Follower {
 
     pub(crate) fn start_anew(&mut self, log: &LogOffsets) -> Effect {
         (self.step, self.probes_since_ms) = (Step::Truncating, None);
-        Effect::StartAnew { offset: log.restart_offset(log.start), leader_epoch: self.leader_epoch }
+        Effect::StartAnew { offset: log.full_truncation_offset(log.start), leader_epoch: self.leader_epoch }
     }
 
     fn start_again_at(&mut self, offset: i64) -> Effect {

@@ -25,8 +25,8 @@ pub(crate) struct Leader {
     /// One of the followers, or this leader.
     witness: Option<i32>,
     /// Since when the ISR is too small.
-    shortage_since_ms: Option<i64>,
-    /// Whether the shortage is so new that producers wait for the witness, and get no error.
+    small_isr_since_ms: Option<i64>,
+    /// Whether the ISR became too small so recently that producers wait for the witness, and get no error.
     pub(crate) awaits_witness: bool,
     pub(crate) isr: Isr,
     /// As in the metadata. 0 while the ISR is newer than the metadata, because a new replica may have become eligible since.
@@ -52,7 +52,7 @@ impl Leader {
             flushed_end: now.log.flushed,
             followers: brokers.map(follower).collect(),
             witness: partition.witness,
-            shortage_since_ms: None,
+            small_isr_since_ms: None,
             awaits_witness: false,
             isr: Isr::new(partition.isr.clone()),
             incomplete_new_replicas: partition.incomplete_new_replicas,
@@ -178,12 +178,12 @@ impl Leader {
     }
 
     /// Notes whether the ISR is too small, and whether the witness can still change that in time.
-    pub(crate) fn observe_shortage(&mut self, now: Now, settings: &Settings) {
+    pub(crate) fn observe_isr_size(&mut self, now: Now, settings: &Settings) {
         let can_join = |follower: &RemoteReplica| self.is_witness(follower) && follower.broker.may_join_isr();
         let can_help =
             self.followers.iter().any(can_join) && self.min_isr(settings) == 2 && self.is_under_min_isr(settings);
-        self.shortage_since_ms = can_help.then(|| self.shortage_since_ms.unwrap_or(now.uptime_ms));
-        self.awaits_witness = self.shortage_since_ms.is_some_and(|since_ms| now.uptime_ms - since_ms < JOIN_MS);
+        self.small_isr_since_ms = can_help.then(|| self.small_isr_since_ms.unwrap_or(now.uptime_ms));
+        self.awaits_witness = self.small_isr_since_ms.is_some_and(|since_ms| now.uptime_ms - since_ms < JOIN_MS);
     }
 
     /// Returns the size that the ISR keeps if it removes slow followers. Slowness never leaves the records on a single disk.

@@ -360,7 +360,7 @@ impl Replica {
         }
         let Role::Leader(leader) = &mut self.role else { return };
         leader.observe_log(now);
-        leader.observe_shortage(now, &self.settings);
+        leader.observe_isr_size(now, &self.settings);
         // First the proposal: its members already count for the high watermark.
         if let Some(isr) = leader.isr_to_propose(now, &self.settings, self.high_watermark, remove_lagging) {
             self.last_request += 1;

@@ -39,7 +39,7 @@ impl LogOffsets {
     }
 
     /// Returns where a log starts again in place of `offset`. Behind tiered records, it would lack their producers.
-    pub(crate) fn restart_offset(&self, offset: i64) -> i64 {
+    pub(crate) fn full_truncation_offset(&self, offset: i64) -> i64 {
         if self.follows_tiered(offset) { self.visible_start() } else { offset }
     }
 

@@ -68,7 +68,7 @@ pub fn newest(names: &[TailBackupName]) -> Option<TailBackupName> {
     names.iter().copied().max_by_key(|name| (name.leader_epoch, name.end_offset))
 }
 
-/// Returns the tail backups of the log with these `epochs` that continue at `start`, in order, up to the first hole. They can overlap.
+/// Returns the tail backups of the log with these `epochs` that continue at `start`, in order, up to the first gap. They can overlap.
 ///
 /// `last_epoch` is that of the record before `start`, or -1. If the log has another epoch there, no tail backup continues the tier.
 pub fn chain(names: &[TailBackupName], start: i64, last_epoch: i32, epochs: &[TierEpoch]) -> Vec<TailBackupName> {

@@ -149,27 +149,27 @@ impl SharePartition {
     fn archive_missing(&mut self, read_offset: i64, batches: &[LogBatch]) {
         let (mut next, end_offset, mut missing) = (read_offset, self.runs.end_offset(), Vec::new());
         for LogBatch { offsets, is_deliverable } in batches {
-            let hole = next..if *is_deliverable { offsets.start } else { offsets.end };
-            if self.runs.overlapping(&hole).iter().any(Run::is_acquirable) {
-                missing.push((hole, ()));
+            let gap = next..if *is_deliverable { offsets.start } else { offsets.end };
+            if self.runs.overlapping(&gap).iter().any(Run::is_acquirable) {
+                missing.push((gap, ()));
             }
             next = next.max(offsets.end);
             if next >= end_offset {
                 break;
             }
         }
-        self.archive_holes(&missing);
+        self.archive_gaps(&missing);
     }
 
-    /// With key order, the next write stores the holes. The next leader may not have compacted its log yet, and would deliver an old
+    /// With key order, the next write stores the gaps. The next leader may not have compacted its log yet, and would deliver an old
     /// record after its successor.
-    pub(super) fn archive_holes(&mut self, holes: &[(Range<i64>, ())]) {
+    pub(super) fn archive_gaps(&mut self, gaps: &[(Range<i64>, ())]) {
         let (start_offset, is_ordered) = (self.start_offset(), self.keys.is_some());
-        self.runs.edit(holes, |run, ()| {
+        self.runs.edit(gaps, |run, ()| {
             if run.is_acquirable() {
                 run.state = State::Archived;
                 self.must_write |= is_ordered;
-                // The start offset of the write covers a leading hole.
+                // The start offset of the write covers a leading gap.
                 if is_ordered && run.offsets.start > start_offset {
                     run.change(State::Archived, None);
                 }
@@ -246,7 +246,7 @@ fn rounded(end: i64, mode: AcquireMode, batches: &[LogBatch]) -> i64 {
         .map_or(end, |batch| batch.offsets.end)
 }
 
-/// Returns the end of the leading batches that are deliverable and have no hole between them, but at most `limit`.
+/// Returns the end of the leading batches that are deliverable and have no gap between them, but at most `limit`.
 fn deliverable_end(batches: &[LogBatch], limit: i64) -> i64 {
     let mut end = batches[0].offsets.end;
     for batch in &batches[1..] {

@@ -92,16 +92,16 @@ impl SharePartition {
             return;
         }
         let records = &read.records[read.records.partition_point(|(offset, _)| *offset < next)..];
-        let mut holes = Vec::new();
+        let mut gaps = Vec::new();
         for offset in records.iter().map(|(offset, _)| *offset).chain([end_offset]) {
-            holes.extend((next < offset).then_some((next..offset, ())));
+            gaps.extend((next < offset).then_some((next..offset, ())));
             next = offset.saturating_add(1);
         }
         let keys = self.keys.get_or_insert_default();
         keys.unfinished.extend(records.iter().filter(|(_, key)| *key != Key::Null));
         keys.end_offset = end_offset;
         self.runs.extend_to(end_offset, State::Available, 0);
-        self.archive_holes(&holes);
+        self.archive_gaps(&gaps);
         self.unblock();
     }
 

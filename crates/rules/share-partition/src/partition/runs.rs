@@ -82,7 +82,7 @@ impl Run {
     }
 }
 
-/// Runs without holes between them, from the start offset on.
+/// Runs without gaps between them, from the start offset on.
 #[derive(Clone, Debug)]
 pub(super) struct Runs {
     start_offset: i64,

@@ -82,8 +82,8 @@ impl World {
         };
         let (mut log, mut offsets) = (Vec::new(), Vec::new());
         while offsets.len() < 80 {
-            let hole = if dice.below(8) == 0 { dice.below(9) as usize } else { 0 };
-            let (start, is_deliverable) = (offsets.len() + hole, dice.below(8) > 0);
+            let gap = if dice.below(8) == 0 { dice.below(9) as usize } else { 0 };
+            let (start, is_deliverable) = (offsets.len() + gap, dice.below(8) > 0);
             offsets.resize(start, Offset::default());
             offsets.resize(start + 1 + dice.below(8) as usize, Offset { is_deliverable, ..Offset::default() });
             log.push(LogBatch { offsets: start as i64..offsets.len() as i64, is_deliverable });

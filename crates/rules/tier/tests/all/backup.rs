@@ -18,7 +18,7 @@ fn epochs() -> [TierEpoch; 2] {
 }
 
 #[test]
-fn the_chain_follows_the_last_leader_and_ends_at_a_hole() {
+fn the_chain_follows_the_last_leader_and_ends_at_a_gap() {
     let names = [
         tail_backup(0, 10, 1, 1),
         tail_backup(10, 20, 1, 1),

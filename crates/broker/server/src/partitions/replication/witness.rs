@@ -14,7 +14,7 @@ use crate::node::Node;
 /// The state of a node with `process.roles=witness`.
 #[derive(Default)]
 pub(super) struct Witness {
-    /// The size of the response that did not fit, or 0. A smaller response does not end the shortage.
+    /// The size of the response that did not fit, or 0. A smaller response does not reset it.
     refused_bytes: AtomicU64,
     has_partitions: AtomicBool,
 }

@@ -161,7 +161,7 @@ impl Leader {
         on_disk(move || Ok(without(&erased, &batches, *storage::DECOMPRESSED_BYTES_MAX))).await?.map_err(damage_in(key))
     }
 
-    /// A tail backup keeps its name, so a restore finds no hole at any time.
+    /// A tail backup keeps its name, so a restore finds no gap at any time.
     async fn rewrite_tail_backups(
         &self,
         erased: &ErasedRecords,

@@ -66,7 +66,7 @@ fn unreadable(cleaned: &[Cleaned]) -> Vec<(i64, usize)> {
 }
 
 #[sim::test]
-fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_hole_does_not_grow() {
+fn a_segment_with_a_wrong_checksum_is_kept_so_that_its_corrupt_range_does_not_grow() {
     let disk = SimDisk::new();
     let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..100);
@@ -333,7 +333,7 @@ fn without_a_recovery_point_the_lost_end_of_an_unflushed_segment_is_no_gap_of_co
 }
 
 #[sim::test]
-fn a_segment_whose_hole_vanishes_across_restarts_is_dirty_again() {
+fn a_segment_whose_corrupt_range_vanishes_across_restarts_is_dirty_again() {
     let disk = SimDisk::new();
     let running = RunningLog::open(&disk, 1, NOW_MS, settings());
     fill(&running, 0..100);

@@ -181,7 +181,7 @@ fn three_replicas_with_different_damage_in_any_bytes_restore_all_batches() {
 }
 
 #[sim::test]
-fn a_read_reveals_a_hole_which_reads_then_refuse_also_after_a_restart() {
+fn a_read_reveals_a_corrupt_range_which_reads_then_refuse_also_after_a_restart() {
     let (batches, replica) = (batches(), Replica::with(&batches()));
     replica.damage(&batches[7], 80..90);
     assert_eq!(replica.verified(), None);
@@ -357,7 +357,7 @@ fn the_cleaner_keeps_the_mark_of_an_accepted_loss() {
 }
 
 #[sim::test]
-fn the_cleaner_leaves_a_segment_with_a_hole_until_its_repair() {
+fn the_cleaner_leaves_a_segment_with_a_corrupt_range_until_its_repair() {
     let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
     let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));
     let replica = Replica::with(&batches).compacted();
@@ -390,7 +390,7 @@ fn a_compacted_log_takes_only_the_batch_that_it_had() {
 }
 
 #[sim::test]
-fn a_read_across_a_gap_into_a_hole_is_not_taken_for_the_end_of_the_log() {
+fn a_read_across_a_gap_into_a_corrupt_range_is_not_taken_for_the_end_of_the_log() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(1..2)).compacted();
     let first = Scan::all(&replica.log)[1].base_offset();
     replica.damage(&batches()[first as usize], 80..90);
@@ -429,7 +429,7 @@ fn a_truncation_far_behind_a_damaged_offset_keeps_the_transaction_of_that_batch(
 }
 
 #[sim::test]
-fn a_slow_check_revives_no_hole_and_a_truncation_hides_none() {
+fn a_slow_check_revives_no_corrupt_range_and_a_truncation_hides_none() {
     let replica = Replica::with(&batches()).restart(|it| it.remove(1..2));
     let mut slow = Scan::all(&replica.log).remove(0);
     slow.step().unwrap();
@@ -566,7 +566,7 @@ fn a_flipped_digit_of_the_epoch_file_is_corrected_by_the_start_or_else_by_a_repl
 }
 
 #[sim::test]
-fn a_repair_restores_the_start_of_an_epoch_that_a_hole_hides_after_the_loss_of_the_epoch_file() {
+fn a_repair_restores_the_start_of_an_epoch_in_a_corrupt_range_after_the_loss_of_the_epoch_file() {
     let batches = in_epochs(&EPOCHS);
     let source = Replica::with(&batches);
     let replica = Replica::with(&batches);
@@ -592,7 +592,7 @@ fn a_log_whose_epochs_really_fall_stays_readable() {
 }
 
 #[sim::test]
-fn the_cleaner_returns_to_a_segment_whose_hole_has_vanished() {
+fn the_cleaner_returns_to_a_segment_whose_corrupt_range_has_vanished() {
     let keyed = || BatchBuilder::new(0, Compression::None).append(NOW_MS, Some(b"key"), Some(&[7; 100]), &[]).build();
     let batches = Vec::from_iter((0..160).map(|offset| at(offset, keyed())));
     let replica = Replica::with(&batches).compacted();

@@ -223,7 +223,7 @@ fn a_flipped_base_offset_keeps_the_erasure_pending() {
 }
 
 #[sim::test]
-fn a_missing_segment_behind_an_erased_record_is_still_a_hole() {
+fn a_missing_segment_behind_an_erased_record_is_still_a_corrupt_range() {
     let disk = SimDisk::new();
     let (dir, _) = filled(&disk);
     erase(&dir, &[entry(1)]).unwrap();

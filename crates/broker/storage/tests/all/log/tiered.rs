@@ -141,7 +141,7 @@ fn a_copy_starts_again_if_retention_deletes_the_marker_that_it_needs_next() {
 }
 
 #[sim::test]
-fn a_hole_in_tiered_records_only_raises_the_local_start() {
+fn a_corrupt_range_in_tiered_records_only_raises_the_local_start() {
     let disk = SimDisk::new();
     let (_dir, log) = filled(&disk);
     ["002.log", "006.log"].iter().for_each(|name| disk.flip_bit(&disk.files(name)[0], 8_000).unwrap());
