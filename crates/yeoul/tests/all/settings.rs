@@ -46,15 +46,18 @@ fn code(path: &Path, except: &[&str]) -> String {
 /// Returns the field of each setting. The documentation of the field starts with the keys of its settings.
 fn field_by_key(code: &str) -> BTreeMap<&str, &str> {
     let mut fields = BTreeMap::new();
-    let mut keys = None;
+    let mut keys: Vec<&str> = Vec::new();
     for line in code.lines().map(str::trim) {
         if let Some(doc) = line.strip_prefix("///") {
-            keys = keys.or_else(|| doc.trim().strip_prefix('`'));
+            // A long list continues on the next line.
+            if keys.last().is_none_or(|line| line.ends_with("`,")) {
+                keys.extend(doc.trim().strip_prefix('`'));
+            }
         } else if let Some(field) = line.strip_prefix("pub ").and_then(|rest| rest.split_once(':')) {
-            let listed = keys.take().into_iter().flat_map(|keys| keys.split("`, `"));
+            let listed = keys.drain(..).flat_map(|keys| keys.split("`, `"));
             fields.extend(listed.filter_map(|key| Some((key.split('`').next()?, field.0))));
         } else {
-            keys = None;
+            keys.clear();
         }
     }
     fields
