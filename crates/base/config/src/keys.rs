@@ -103,7 +103,10 @@ impl ValueType for Vec<String> {
 
     fn from_text(text: &str) -> Option<Vec<String>> {
         let mut words: Vec<String> = Vec::new();
-        for word in text.split(',').map(str::trim).filter(|_| !text.trim().is_empty()) {
+        if text.trim().is_empty() {
+            return Some(words);
+        }
+        for word in text.split(',').map(str::trim) {
             if word.is_empty() {
                 return None;
             }

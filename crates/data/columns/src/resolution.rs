@@ -194,9 +194,11 @@ impl<'a> Resolver<'a> {
         let sources = self.sources(&own, &others)?;
         let by_name: HashMap<&str, &Member> = own.iter().map(|(_, member)| (member.name.as_str(), *member)).collect();
         // The name of one field can be the alias of another.
-        for (at, member) in own.iter().filter(|_| !record.only_warns && !others.is_empty()) {
-            for name in member.identities.iter().filter(|it| sources[it.as_str()] != *at) {
-                self.warn(record, name, REUSED);
+        if !record.only_warns && !others.is_empty() {
+            for (at, member) in own.iter() {
+                for name in member.identities.iter().filter(|it| sources[it.as_str()] != *at) {
+                    self.warn(record, name, REUSED);
+                }
             }
         }
         // Connect numbers the columns by their position. After it has dropped one, an equal number means no rename.

@@ -30,7 +30,8 @@ pub async fn run(location: &str, flags: &DropFlags) -> std::result::Result<(), B
             return Err(format!("the topic {topic} has no table: {error}").into());
         }
         let stored = store.all_files(&folder).await?;
-        (files, bytes) = (files + stored.len(), bytes + stored.values().sum::<u64>());
+        files += stored.len();
+        bytes += stored.values().sum::<u64>();
         folders.extend((!stored.is_empty()).then_some(folder));
     }
     if folders.is_empty() {

@@ -142,7 +142,9 @@ fn config_of(properties: &Properties) -> Result<BrokerConfig, Failure> {
         let lines: Vec<String> = errors.iter().map(|error| properties.located(&error.to_string())).collect();
         Failure::Failed(lines.join("\n"))
     })?;
-    notices.iter().for_each(|notice| tracing::debug!(?notice, "setting"));
+    for notice in notices.iter() {
+        tracing::debug!(?notice, "setting");
+    }
     Ok(config)
 }
 

@@ -131,7 +131,8 @@ impl Survey<'_> {
             sleep(POLL).await;
             let next = self.ask(ScrubAction::Describe).await?;
             if next != summary {
-                (summary, changed) = (next, Instant::now());
+                summary = next;
+                changed = Instant::now();
             }
             if shown.elapsed() >= PROGRESS_INTERVAL && !summary.patience().is_zero() {
                 say(format_args!("{}", text::progress(&summary)));

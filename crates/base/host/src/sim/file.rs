@@ -67,7 +67,8 @@ impl fmt::Display for Change {
 
 /// Splits a write at sector boundaries.
 fn sectors(at: u64, bytes: &[u8]) -> Vec<(u64, &[u8])> {
-    let (mut at, mut rest) = (at, bytes);
+    let mut at = at;
+    let mut rest = bytes;
     let mut sectors = Vec::new();
     while !rest.is_empty() {
         let within = SECTOR_BYTES - at as usize % SECTOR_BYTES;

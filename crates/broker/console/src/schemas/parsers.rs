@@ -60,7 +60,9 @@ fn ask_shared<T: DeserializeOwned>(idle: &Arc<Mutex<Idle>>, question: &Question)
     let timer = tokio::spawn(end_when_idle(Arc::clone(idle))).abort_handle();
     let mut idle = idle.lock();
     idle.children.push(child);
-    idle.timer.replace(timer).inspect(AbortHandle::abort);
+    if let Some(former) = idle.timer.replace(timer) {
+        former.abort();
+    }
     Ok(answer)
 }
 

@@ -23,7 +23,10 @@ struct Leader {
 }
 
 pub(super) fn add_to_produce(broker: &Broker, call: &Call, response: &mut ProduceResponse) {
-    for topic in response.responses.iter_mut().filter(|_| call.version >= PRODUCE_SINCE) {
+    if call.version < PRODUCE_SINCE {
+        return;
+    }
+    for topic in response.responses.iter_mut() {
         for partition in topic.partition_responses.iter_mut().filter(|partition| has_moved(partition.error_code)) {
             let found = find(broker, call, (&topic.name, topic.topic_id), partition.index);
             let Some(Leader { id, epoch, host, port, rack }) = found else { continue };
@@ -36,7 +39,10 @@ pub(super) fn add_to_produce(broker: &Broker, call: &Call, response: &mut Produc
 }
 
 pub(super) fn add_to_fetch(broker: &Broker, call: &Call, response: &mut FetchResponse) {
-    for topic in response.responses.iter_mut().filter(|_| call.version >= FETCH_SINCE) {
+    if call.version < FETCH_SINCE {
+        return;
+    }
+    for topic in response.responses.iter_mut() {
         for partition in topic.partitions.iter_mut().filter(|partition| has_moved(partition.error_code)) {
             let found = find(broker, call, (&topic.topic, topic.topic_id), partition.partition_index);
             let Some(Leader { id, epoch, host, port, rack }) = found else { continue };

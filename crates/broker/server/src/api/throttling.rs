@@ -130,7 +130,9 @@ impl Throttle {
     fn impose(&self, time: Duration, cause: Option<&Quota>) -> Duration {
         let mut state = self.state.lock();
         if time > state.time {
-            (state.time, state.muted_until, state.cause) = (time, Some(Instant::now() + time), cause.cloned());
+            state.time = time;
+            state.muted_until = Some(Instant::now() + time);
+            state.cause = cause.cloned();
         }
         state.time
     }

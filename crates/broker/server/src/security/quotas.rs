@@ -27,10 +27,8 @@ pub(crate) struct Quotas {
 
 impl Quotas {
     pub(crate) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> Quotas {
-        let (window, mutation_window) = (
-            window(config, QUOTA_WINDOW_NUM, QUOTA_WINDOW_SIZE_SECONDS),
-            window(config, CONTROLLER_QUOTA_WINDOW_NUM, CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS),
-        );
+        let mutation_window = window(config, CONTROLLER_QUOTA_WINDOW_NUM, CONTROLLER_QUOTA_WINDOW_SIZE_SECONDS);
+        let window = window(config, QUOTA_WINDOW_NUM, QUOTA_WINDOW_SIZE_SECONDS);
         let usage = Mutex::new(Usage::new(window, mutation_window));
         Quotas { limits_clients: AtomicBool::new(false), limits: ArcSwap::default(), usage, window, clock }
     }

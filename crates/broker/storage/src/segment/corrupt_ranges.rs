@@ -155,7 +155,8 @@ impl CorruptionScan {
             Some(range) => range.offsets.end = header.base_offset,
             None => self.findings.has_gaps |= header.following(start).base_offset > start.max(self.log_start),
         }
-        (self.positions.start, self.offsets.start) = (end_position, header.next_offset());
+        self.positions.start = end_position;
+        self.offsets.start = header.next_offset();
     }
 
     /// Gives a batch with an unexpected leader epoch a corrupt range of its own, unless the previous batch has that epoch too.

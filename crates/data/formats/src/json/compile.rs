@@ -37,7 +37,8 @@ type Compiled<T> = Result<T, String>;
 pub fn compile(source: &Source) -> Compiled<Vec<Node>> {
     let (text, mut tokens) = (all_files(source)?, Vec::new());
     let json = Document::parse(text.as_bytes(), &mut tokens).map_err(|why| why.replace("the value", "the schema"))?;
-    let (files, nodes) = (Files::new(json)?, vec![Node::Any, Node::Never]);
+    let files = Files::new(json)?;
+    let nodes = vec![Node::Any, Node::Never];
     let mut compiler = Compiler { json, files, nodes, ids: BTreeMap::new(), pending: Vec::new(), patterns: 0 };
     json.members(0).take(1).for_each(|root| _ = compiler.id(root));
     while let Some((at, id)) = compiler.pending.pop() {

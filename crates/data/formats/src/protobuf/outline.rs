@@ -23,7 +23,8 @@ pub fn describe(file: &FileDescriptor, root: &MessageDescriptor, outline: &mut O
             _ => kind.as_enum().map(symbols).unwrap_or_default(),
         };
         // The dot keeps a message apart from an Avro record with its name.
-        let (identities, only_warns) = (vec![format!(".{name}")], kind.as_enum().is_some());
+        let identities = vec![format!(".{name}")];
+        let only_warns = kind.as_enum().is_some();
         outline.records.push(Record { name, identities, is_labeled: false, only_warns, members });
     }
     outline.root = position(root, &mut types);

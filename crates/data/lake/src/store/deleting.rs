@@ -39,7 +39,12 @@ impl Store {
 
     /// The catalog lists each folder as a table. A folder stays if a new table already uses it.
     pub fn delete_empty_folders(&self, folders: impl IntoIterator<Item = String>) {
-        folders.into_iter().filter(|_| !self.is_bucket()).for_each(|folder| drop(fs::remove_dir(folder)));
+        if self.is_bucket() {
+            return;
+        }
+        for folder in folders {
+            _ = fs::remove_dir(folder);
+        }
     }
 }
 

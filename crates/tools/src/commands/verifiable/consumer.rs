@@ -162,7 +162,11 @@ impl Reader {
     }
 
     fn print_records(&self, records: &[ConsumerRecord]) -> Result<(), Failure> {
-        records.iter().filter(|_| self.plan.verbose).try_for_each(print_record)?;
+        if self.plan.verbose {
+            for record in records {
+                print_record(record)?;
+            }
+        }
         let consumed = Consumed { count: records.len(), partitions: runs(records) };
         Ok(print_event("records_consumed", consumed)?)
     }

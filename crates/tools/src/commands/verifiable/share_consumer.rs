@@ -139,7 +139,11 @@ impl Reader {
     }
 
     async fn process(&mut self, consumer: &mut ShareConsumer, records: &[ConsumerRecord]) -> io::Result<()> {
-        records.iter().filter(|_| self.plan.verbose).try_for_each(print_record)?;
+        if self.plan.verbose {
+            for record in records {
+                print_record(record)?;
+            }
+        }
         print_event("records_consumed", Consumed { count: records.len(), partitions: by_partition(records) })?;
         // In this mode only a further poll accepts the records, as in Kafka's tool.
         if self.plan.mode == AcknowledgementMode::Auto && !self.needs_more() {

@@ -219,7 +219,8 @@ impl Client {
                     if progress != shown {
                         say(format_args!("{progress}"));
                     }
-                    (shown, known_at) = (progress, Instant::now());
+                    shown = progress;
+                    known_at = Instant::now();
                 }
                 // A broker that has just started can be behind.
                 Ok(None) if known_at.elapsed() < self.cluster.options().retry_for => {}

@@ -105,8 +105,8 @@ pub fn searched(selections: &[Selection], omitted: Vec<String>) -> Vec<String> {
 
 /// Returns what the user must know before the erasure.
 pub fn notices(selection: &Selection, readers: &Readers) -> Vec<String> {
-    let (topic, place) =
-        (&selection.topic, |(partition, offset)| format!("{}-{partition} offset {offset}", selection.topic));
+    let topic = &selection.topic;
+    let place = |(partition, offset)| format!("{}-{partition} offset {offset}", selection.topic);
     let of_kind = |kind| {
         selection.records.iter().filter(move |it| it.kind == kind).map(|it| (it.entry.partition, it.entry.offset))
     };

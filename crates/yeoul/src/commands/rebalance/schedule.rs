@@ -123,7 +123,11 @@ impl Schedule {
         let is_admitted = |it: &mut Move| {
             let has_capacity = busy_brokers(it).all(|id| busy.get(&id).is_none_or(|n| *n < self.moves_per_broker));
             let starts = it.before.reassignment.is_some() || (has_capacity && is_reachable(it));
-            busy_brokers(it).filter(|_| starts).for_each(|id| *busy.entry(id).or_default() += 1);
+            if starts {
+                for id in busy_brokers(it) {
+                    *busy.entry(id).or_default() += 1;
+                }
+            }
             starts
         };
         for planned in self.waiting.extract_if(.., is_admitted).take(ACTIVE_MAX - self.active.len()) {

@@ -156,5 +156,7 @@ impl Drop for Process {
 fn terminate_with_descendants(id: i32) {
     let children = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap_or_default();
     let _ = host::terminate(id);
-    children.split_whitespace().filter_map(|child| child.parse().ok()).for_each(terminate_with_descendants);
+    for child in children.split_whitespace().filter_map(|child| child.parse().ok()) {
+        terminate_with_descendants(child);
+    }
 }

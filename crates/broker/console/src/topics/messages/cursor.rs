@@ -60,7 +60,8 @@ fn offsets(differences: &[i64]) -> Option<BTreeMap<i32, i64>> {
     let (pairs, []) = differences.as_chunks::<2>() else { return None };
     let (mut partition, mut offset) = (0_i32, 0_i64);
     let add = |[partitions, offsets]: &[i64; 2]| {
-        (partition, offset) = (partition.checked_add((*partitions).try_into().ok()?)?, offset.wrapping_add(*offsets));
+        partition = partition.checked_add((*partitions).try_into().ok()?)?;
+        offset = offset.wrapping_add(*offsets);
         Some((partition, offset))
     };
     pairs.iter().map(add).collect()

@@ -53,7 +53,8 @@ pub(crate) async fn read_lines(cx: &Context, run: &Arc<Run>, topic: &Topic, byte
     let table = peek(cx, topic).await.ok().flatten();
     let mut rows = Rows::new(&overrides(&cx.inspector().image(), topic), table.as_ref());
     // DuckDB needs a file even for an empty table.
-    let (mut paths, mut oversized) = (vec![run.create_file(cx)?.0], 0);
+    let mut paths = vec![run.create_file(cx)?.0];
+    let mut oversized = 0;
     let mut decoding = Decoding::new(cx, &topic.name, Output::Row, DURATION_MAX);
     while let Some(offsets) = window.next_step() {
         let parts = ranges.iter().map(|(partition, all)| (*partition, window.part(all, offsets)));

@@ -242,7 +242,8 @@ async fn show(cx: Context, query: Query) -> Result<Response> {
     };
     let mut form = Form::default();
     if let Some((draft, Place { partition, offset })) = draft.as_ref().zip(place) {
-        (form.fields, form.original) = (draft.fields(), Some(format!("{partition}-{offset}")));
+        form.fields = draft.fields();
+        form.original = Some(format!("{partition}-{offset}"));
         let by_key = draft.key.as_ref().map(|key| partition_for_key(&topic, key));
         if by_key != Some(partition) && (by_key.is_some() || produced.is_none()) {
             form.partition = partition.to_string();

@@ -130,7 +130,9 @@ impl Target {
     fn new(broker: &Arc<Broker>, access: &Access, member: &Member, (id, is_new): (TopicPartition, bool)) -> Target {
         let found = find(broker, access, checks::share_fetch::TOPIC, id).map_err(Failure::from);
         let delivery = found.map(|partition| Deliveries::get_or_start(broker, &member.group_id, &partition));
-        delivery.iter().filter(|_| is_new).for_each(|delivery| delivery.verify());
+        if is_new && let Ok(delivery) = &delivery {
+            delivery.verify();
+        }
         Target { id, delivery, is_new, was_open: false, ranges: Vec::new(), batches: Vec::new(), floor: 0 }
     }
 

@@ -126,7 +126,8 @@ async fn last_record_end(broker: &Broker, led: &Arc<Partition>, log_end: i64) ->
         if found.is_some() {
             return found;
         }
-        (end, length) = (start, length.saturating_mul(2));
+        end = start;
+        length = length.saturating_mul(2);
     }
     Some(0)
 }

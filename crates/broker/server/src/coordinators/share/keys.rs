@@ -55,7 +55,10 @@ impl Opener {
     fn keys(&mut self, batch: &[u8], wanted: &Range<i64>) -> Option<Vec<(i64, Key)>> {
         let (header, payload) = self.open(batch)?;
         let (mut keys, mut previous) = (Vec::new(), -1);
-        for record in RecordRefs::new(header.records_count, &payload).filter(|_| !header.is_control()) {
+        if header.is_control() {
+            return Some(keys);
+        }
+        for record in RecordRefs::new(header.records_count, &payload) {
             let record =
                 record.ok().filter(|it| previous < it.offset_delta && it.offset_delta <= header.last_offset_delta)?;
             previous = record.offset_delta;

@@ -45,8 +45,10 @@ impl ChangeLog {
         let mut effects = Effects::default();
         Entries::describe(origin, describe, &mut |entry| effects.add(entry));
         let mut notes = self.notes.lock();
-        for (target, value) in effects.targets.into_iter().filter(|_| !offsets.is_empty()) {
-            notes.add_author(Author { target, value, offsets: offsets.clone(), principal: principal.clone() });
+        if !offsets.is_empty() {
+            for (target, value) in effects.targets {
+                notes.add_author(Author { target, value, offsets: offsets.clone(), principal: principal.clone() });
+            }
         }
         for event in effects.deletions.into_iter().filter_map(deletion) {
             notes.add(Change { time_ms, by: principal.clone(), event }, None);

@@ -36,7 +36,8 @@ pub(super) async fn read(broker: &Arc<Broker>) -> (Vec<GroupReading>, bool) {
     for (group, offsets) in shares.iter_mut().zip(progress) {
         if deliveries::settings(broker, &group.id).orders_keys {
             let obstacles = group.obstacles.get_or_insert_default();
-            (obstacles.orders_keys, obstacles.withheld) = (true, withheld_share_partitions(&published.image, &offsets));
+            obstacles.orders_keys = true;
+            obstacles.withheld = withheld_share_partitions(&published.image, &offsets);
         }
         group.share_offsets = offsets;
     }

@@ -136,7 +136,8 @@ async fn run(sampler: Arc<Sampler>, broker: Weak<Broker>) {
     let (mut rounds, mut started, mut demands) = (Rounds::default(), Instant::now(), 0);
     loop {
         sampler.until_due(started, demands).await;
-        (started, demands) = (Instant::now(), sampler.demands.load(Ordering::Acquire));
+        started = Instant::now();
+        demands = sampler.demands.load(Ordering::Acquire);
         let Some(broker) = broker.upgrade() else { return };
         let (sample, cost) = rounds.next(&broker).await;
         let before = sampler.newest.send_replace(Some(Taken { sample, started, demands, cost }));

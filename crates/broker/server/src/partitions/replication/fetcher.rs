@@ -125,7 +125,8 @@ pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, id: FetcherId,
         let mut request = fetcher.next_request(&inbox).await;
         // The leader holds a request for `replica.fetch.wait.max.ms`. Producers of a new partition must not wait that long, so a change
         // interrupts the request. The next request is not held and has time to complete, so that frequent changes cannot starve the fetcher.
-        let grace = fetcher.node.config().replication.fetch_wait_max * u32::from(was_interrupted);
+        let wait_max = fetcher.node.config().replication.fetch_wait_max;
+        let grace = if was_interrupted { wait_max } else { Duration::ZERO };
         if was_interrupted {
             request.max_wait_ms = 0;
         }

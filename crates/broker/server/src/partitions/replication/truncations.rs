@@ -91,7 +91,8 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
         };
         (truncations, has_warned) = ([unsaved, without_snapshot].concat(), true);
         truncate(&node, leader, saved).await;
-        tokio::time::sleep(RETRY * u32::from(!truncations.is_empty())).await;
+        let pause = if truncations.is_empty() { Duration::ZERO } else { RETRY };
+        tokio::time::sleep(pause).await;
     }
 }
 

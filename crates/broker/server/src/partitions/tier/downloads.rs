@@ -223,7 +223,8 @@ impl Downloads {
         if let Some(download) = known {
             return completed(download).await;
         }
-        let (turn, mut source) = (self.turn.lock().await, Some(source));
+        let turn = self.turn.lock().await;
+        let mut source = Some(source);
         loop {
             if let Some(download) = self.try_begin(node, &mut source, Need::Awaited) {
                 drop(turn);

@@ -126,7 +126,9 @@ fn report_for(requests: &[&ErasureRecord]) -> ConfirmErasureRequest {
 
 /// Gives the leaders of this broker their work, and returns their results.
 fn exchange_with_leaders(tier: &Tier, image: &Image) -> Vec<ConfirmErasureRequest> {
-    let (leaders, mut reports, mut blocked) = (tier.leaders.progress.lock().clone(), Vec::new(), Vec::new());
+    let leaders = tier.leaders.progress.lock().clone();
+    let mut reports = Vec::new();
+    let mut blocked = Vec::new();
     for (request, partitions) in due(image) {
         let mut report = report_for(&[request]);
         for (number, leader) in partitions.iter().filter_map(|it| Some((*it, leaders.get(&(request.topic_id, *it))?))) {

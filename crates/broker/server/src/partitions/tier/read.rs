@@ -273,7 +273,8 @@ fn take_batches(log: &Log, chunk: &Chunk, request: ReadRequest, limit: i64) -> R
             break;
         }
         batches.push(log.without_erased(chunk.batches.slice_ref(batch)).map_err(|_| ErrorCode::KafkaStorageError)?);
-        (bytes, next_offset) = (bytes + batch.len(), header.next_offset());
+        bytes += batch.len();
+        next_offset = header.next_offset();
     }
     if bytes < chunk.batches.len() / SLICE_OVERHEAD_MAX {
         batches.iter_mut().for_each(|batch| *batch = Bytes::copy_from_slice(batch));

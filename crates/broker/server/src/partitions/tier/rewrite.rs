@@ -46,7 +46,8 @@ impl Copier<'_> {
         let error = OptionFuture::from(outcome.err().map(|error| self.leader.cause_of(error))).await;
         error.iter().filter(|error| !error.is_brief()).for_each(|error| tier.report(node, folder, error));
         let obstacle = error.map(|error| error.to_string());
-        let (work, now_ms) = (&mut progress.lock().erasures, node.host.clock.uptime_ms());
+        let work = &mut progress.lock().erasures;
+        let now_ms = node.host.clock.uptime_ms();
         if obstacle.is_none() {
             work.done = work.due.drain(..requests.len()).map(|request| request.erasure_id).collect();
             self.schedule.note_erasure(node.config().tier.task_interval_ms.cast_signed(), now_ms);

@@ -44,7 +44,10 @@ pub(super) fn read(values: &Layers, listener: &str) -> Result<(Rules, Option<Pro
         match mechanism {
             Mechanism::Plain => rules.passwords = settings.passwords()?,
             Mechanism::Scram(_) => {}
-            Mechanism::OAuthBearer => (provider, rules.jwt) = (Some(settings.provider()?), settings.jwt_rules()?),
+            Mechanism::OAuthBearer => {
+                provider = Some(settings.provider()?);
+                rules.jwt = settings.jwt_rules()?;
+            }
         }
     }
     Ok((rules, provider))

@@ -117,8 +117,9 @@ impl SigningKeys {
             return;
         }
         let was_quiet = since > self.provider.backoff_max.saturating_mul(2);
+        let last_pause = if was_quiet { Duration::ZERO } else { demand.pause };
         // The client can end this future during the attempt, so the pause begins now and again afterwards.
-        *demand = Demand { at: Instant::now(), pause: self.provider.longer(demand.pause * u32::from(!was_quiet)) };
+        *demand = Demand { at: Instant::now(), pause: self.provider.longer(last_pause) };
         self.load().await;
         demand.at = Instant::now();
     }

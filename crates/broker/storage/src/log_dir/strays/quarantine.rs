@@ -67,8 +67,8 @@ impl LogDir {
         if log.recovery_point() < log.acknowledged_end() {
             self.checkpoint()?;
         }
-        let (TopicIdPartition { topic_id, partition, .. }, lagged_ms) =
-            (log.id().clone(), self.context.host.clock.now_ms());
+        let TopicIdPartition { topic_id, partition, .. } = log.id().clone();
+        let lagged_ms = self.context.host.clock.now_ms();
         let mut records = QuarantinedRecords { dir: PathBuf::new(), topic_id, partition, lagged_ms, is_replaced };
         records.dir = self.create_stray(log, |dir| {
             let segments = log.segments().since(offset);
