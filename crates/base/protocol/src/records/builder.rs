@@ -112,8 +112,9 @@ impl BatchBuilder {
 
     /// Adds a record at a given offset, which must be higher than the previous one. Compacted batches have such gaps.
     ///
-    /// # Panics If the offset is not higher than the previous one, if it is more than 2147483647 above the first, or if the batch would
-    /// exceed 2 GiB.
+    /// # Panics
+    /// If the offset is not higher than the previous one, if it is more than 2147483647 above the first, or if the
+    /// batch would exceed 2 GiB.
     pub fn push_at(
         &mut self,
         offset: i64,
