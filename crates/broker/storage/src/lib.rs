@@ -67,6 +67,8 @@
 //! A [truncation](Log::truncate) and the [deletion of a log](LogDir::delete_log) also go to the journal first, so a start can complete them.
 //! Soon after a deletion, the directory [wipes the journal](LogDir::wipe_journal).
 //!
+//! `log::truncate` has the steps of a truncation. `rewrite` has those that compaction, erasure and repair share.
+//!
 //! The [`Cleaner`] compacts only inactive segments below the recovery point. It writes new segments next to the old ones, replaces the old
 //! ones by renaming, and removes their batches from the tail. A reader of an old segment keeps its open file.
 //!
@@ -96,6 +98,8 @@
 //! Each log has its own locks, and [`Log`](Log#locks) states their order. Two of them divide the work. `writer` orders the appends, and
 //! only a truncation holds it during disk I/O. `destage` protects the log's files, and only [`LogSegments`] takes it. So an append does not wait
 //! for a flush, and a read from the tail waits for neither. The offsets are atomics, which any thread reads without a lock.
+//!
+//! The term *file lock* means `destage`, not the directory's [`LOCK_FILE`].
 //!
 //! A thread can acquire the locks of the journal and of the work queues while it holds those of a log. It must not wait for the journal
 //! then: the journal can be waiting for a checkpoint, which needs the locks of the log.

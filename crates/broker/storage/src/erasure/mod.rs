@@ -153,7 +153,7 @@ impl Erasure<'_> {
 
     fn rewrite_segment(&self, rewrite: &SegmentRewrite<'_>, original: &Arc<Segment>) -> Result<(), RewriteError> {
         self.check_not_corrupt(original)?;
-        rewrite.close_segment(original)?;
+        rewrite.make_replaceable(original)?;
         let aborted = original.aborted()?;
         self.dir.check_room_for_copy(self.log.dir(), original.size())?;
         let (new, ()) = rewrite.write(original.base_offset(), |output| {

@@ -59,6 +59,7 @@ impl Log {
     }
 
     /// Stores the recovery point. After a crash, the journal is then not searched for records below it.
+    /// Waits for a whole checkpoint if the journal still has a truncation, or acknowledged records are not durable.
     pub(crate) fn persist_recovery_point(&self) -> Result<(), StorageError> {
         // The cleaner relies on the markers above the recovery point too. If they are only in memory, a crash reopens their transactions.
         let has_volatile_records = self.acknowledged_end() > self.durable_end_offset();

@@ -197,7 +197,7 @@ impl Repair {
         }
         if let Some(segment) = &self.segment {
             self.log.segments().restore_name(segment)?;
-            rewrite.close_segment(segment)?;
+            rewrite.make_replaceable(segment)?;
         }
         // A whole segment before a missing one stays, and the missing batches get a segment of their own.
         let original = self.segment.clone().filter(|segment| {

@@ -12,6 +12,7 @@ use crate::segment::SegmentError;
 #[derive(Debug, Error)]
 pub(crate) enum RewriteError {
     /// The log is busy, closed, deleted or changed, its topic is no longer compacted, or the cleaner stops.
+    /// Erasures and repairs get this too, but never show its message.
     #[error("the cleaning was canceled")]
     Canceled,
     /// A segment cannot be read to its end.

@@ -1,9 +1,9 @@
-//! Replaces segments with a new one. Compaction, erasure and repair differ only in the batches that they write.
+//! Replaces segments with a new one. Compaction, erasure and repair share these steps.
 //!
 //! 1. The caller reads the [`LogVersion`], and then decides what to rewrite.
 //! 2. [`SegmentRewrite::run`] excludes other rewrites of the log. Appends, reads, retention and truncations continue.
 //! 3. The originals must be inactive and below the stored recovery point, so that neither an append nor the journal
-//!    needs them. The cleaner chooses only such segments. The others call [`SegmentRewrite::close_segment`].
+//!    needs them. The cleaner chooses only such segments. The others call [`SegmentRewrite::make_replaceable`].
 //! 4. [`SegmentRewrite::write`] creates `.cleaned` files, and the caller fills them. This long step holds no lock of the
 //!    log.
 //! 5. [`SegmentRewrite::commit`] checks under the file lock that the version and the originals are still current. It
@@ -11,6 +11,13 @@
 //!
 //! A crash leaves either the originals or the new segment: `log::segments::swap` has the order of the renames. A reader of
 //! an original keeps its open file.
+//!
+//! # If the log changes meanwhile
+//! - **A truncation** at any offset cancels the commit: while it runs, and afterwards through the version.
+//! - **Retention** leaves the version unchanged. It cancels the commit if it has removed an original from the list.
+//!
+//! A canceled commit removes the `.cleaned` files, and the caller tries again later. Earlier commits stay, so a
+//! follower checks [`Log::truncation_loses_keys`] before it truncates.
 
 mod error;
 mod output;
@@ -86,16 +93,17 @@ impl<'a> SegmentRewrite<'a> {
     }
 
     /// Makes a segment inactive, and independent of the journal. While appends arrive, only a later call succeeds.
-    pub(crate) fn close_segment(&self, segment: &Segment) -> Result<(), RewriteError> {
+    pub(crate) fn make_replaceable(&self, segment: &Segment) -> Result<(), RewriteError> {
         let segments = self.log.segments();
-        let is_closed = || segments.after(segment).is_some_and(|next| next.base_offset() <= self.log.recovery_point());
-        if !is_closed() {
+        let is_replaceable =
+            || segments.after(segment).is_some_and(|next| next.base_offset() <= self.log.recovery_point());
+        if !is_replaceable() {
             self.dir.checkpoint()?;
         }
         if segments.after(segment).is_none() {
             self.log.roll()?;
         }
-        if !is_closed() {
+        if !is_replaceable() {
             return Err(RewriteError::Canceled);
         }
         Ok(self.log.persist_recovery_point()?)

@@ -1,4 +1,12 @@
 //! Removes the records of followers that their leader does not have.
+//!
+//! 1. The crate `replica` chooses the offset from the leader's response, and stops fetching. The fetcher calls `start`.
+//! 2. `run` copies the leader's base producer snapshot if necessary, and saves the committed records.
+//! 3. `truncate_with_retries` repeats `execute`. If a damaged batch gets no repair, it can `discard` the whole log.
+//! 4. `execute` calls the log directory. `storage::log::truncate` has the steps on disk, and the effects of a crash.
+//! 5. `attempt` reports the success to the replica, which fetches again.
+//!
+//! The leader can change during any step. So the publisher calls `complete` before a log begins its next role.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,9 +38,9 @@ pub(super) struct Truncation {
 pub(super) enum TruncationKind {
     /// Those from the offset on.
     Suffix,
-    /// All of them. The log then starts at the offset.
+    /// All of them. The log then starts at the offset. The rules call this `StartAgainAt`.
     Full,
-    /// Like `Full`, but the follower copies them again, so that none is lost.
+    /// Like `Full`, but the follower copies them again, so that none is lost. The rules call this `StartAnew`.
     NewCopy,
 }
 
@@ -90,7 +98,7 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
             return;
         };
         (truncations, has_warned) = ([unsaved, without_snapshot].concat(), true);
-        truncate(&node, leader, saved).await;
+        truncate_with_retries(&node, leader, saved).await;
         let pause = if truncations.is_empty() { Duration::ZERO } else { RETRY };
         tokio::time::sleep(pause).await;
     }
@@ -158,7 +166,7 @@ fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bo
 }
 
 /// Repeats the truncations until they succeed or their leader epochs end. Each retry has one log, so that a damaged log delays no other.
-async fn truncate(node: &Node, leader: i32, mut truncations: Truncations) {
+async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Truncations) {
     let Err(error) = attempt(truncations.clone(), execute).await else { return };
     tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
     for retries in 0.. {
@@ -242,7 +250,8 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
     for (replica, Truncation { offset, leader_epoch, kind }) in current {
-        let start = if *kind == TruncationKind::Suffix { start_of_new_copy(replica, *offset)? } else { Some(*offset) };
+        let start =
+            if *kind == TruncationKind::Suffix { offset_to_copy_from(replica, *offset)? } else { Some(*offset) };
         match start.map(|start| replica.log().truncate_fully_and_start_at(start, *leader_epoch)) {
             None => shortened.push((replica.log(), *offset, *leader_epoch)),
             Some(Ok(()) | Err(AppendError::Leadership(_))) => {}
@@ -253,7 +262,7 @@ fn execute(truncations: &Truncations) -> Result<(), AppendError> {
 }
 
 /// Returns the offset from which a follower must copy its log again, if a truncation at `offset` would lose keys. Blocks on disk I/O.
-fn start_of_new_copy(replica: &LocalReplica, offset: i64) -> Result<Option<i64>, AppendError> {
+fn offset_to_copy_from(replica: &LocalReplica, offset: i64) -> Result<Option<i64>, AppendError> {
     let log = replica.log();
     if !log.truncation_loses_keys(offset)? {
         return Ok(None);
@@ -282,7 +291,7 @@ pub(crate) fn complete(
     if log.fence_truncations(known.leader_epoch) {
         let truncating = directory.truncating.lock();
         let may_discard = !known.has_committed_records(node_id) && known.brokers_in_sync().next().is_some();
-        // This removes no further records.
+        // The log remembers the offset of the unfinished truncation, and uses the lower of the two.
         match log.truncate(i64::MAX, known.leader_epoch) {
             Err(AppendError::Storage(error)) if error.is_damaged_batch() && may_discard => {
                 drop(truncating);

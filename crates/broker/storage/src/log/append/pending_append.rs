@@ -109,7 +109,8 @@ impl Log {
     }
 
     /// Notes that the log is about to be truncated. Appends above the acknowledged records are lost. The caller holds `writer`.
-    pub(in crate::log) fn fail_pending_appends(&self) {
+    /// Also advances the `LogVersion`, so that no running rewrite can commit.
+    pub(in crate::log) fn outdate_pending_work(&self) {
         let error = self.state.failure();
         let mut truncations = self.state.offsets.truncations();
         truncations.add(PastTruncation { acknowledged_end: self.acknowledged_end(), error });

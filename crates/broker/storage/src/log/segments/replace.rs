@@ -166,6 +166,7 @@ impl LogSegments {
     }
 
     /// Removes former segments without their usual delay. A reader keeps its open file.
+    /// Also removes all `.cleaned` files, so the caller must hold the [`RewriteSlot`].
     pub(crate) fn remove_leftovers(&self) -> Result<(), StorageError> {
         let disk = &*self.partition_dir.disk;
         let entries =

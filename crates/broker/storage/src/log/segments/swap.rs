@@ -5,7 +5,7 @@
 //! | --- | --- | --- |
 //! | 1 | the new files are `.cleaned` | a start removes them |
 //! | 2 | they are renamed to `.swap`, the log file last | a start removes them if one is still `.cleaned`, or continues with step 3 |
-//! | 3 | the old files are renamed to `.deleted` | a start removes them |
+//! | 3 | the old files are renamed to `.deleted` | a start removes them, and continues with step 4 |
 //! | 4 | the new files lose their suffix, the log file first | a start completes this step |
 //!
 //! The directory is flushed after each step except the first.

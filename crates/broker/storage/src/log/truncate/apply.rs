@@ -13,7 +13,7 @@ impl Log {
         offset: i64,
         lsn: Lsn,
     ) -> Result<(), StorageError> {
-        self.fail_pending_appends();
+        self.outdate_pending_work();
         self.segments.truncate(offset, lsn)?;
         self.truncate_memory(writer, offset)
     }
@@ -25,7 +25,7 @@ impl Log {
         offset: i64,
         lsn: Lsn,
     ) -> Result<(), StorageError> {
-        self.fail_pending_appends();
+        self.outdate_pending_work();
         self.segments.truncate_fully_and_start_at(offset, lsn)?;
         self.moving.note_full_truncation();
         self.state.aborted.truncate(0);

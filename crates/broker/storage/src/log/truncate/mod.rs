@@ -5,17 +5,25 @@
 //!
 //! | step | what happens | where |
 //! | --- | --- | --- |
-//! | 1. begin | The log checks the leader epoch, and rejects appends. Rewrites become outdated | `steps` |
+//! | 1. begin | The log checks the leader epoch, and rejects appends. No rewrite can commit | `steps` |
 //! | 2. prepare | The new end moves down to the end of a batch. The records below it become durable | `steps` |
-//! | 3. journal | The journal stores the new end | `steps` |
+//! | 3. journal | The cleaned offset falls to the new end. Then the journal stores that end | `steps` |
 //! | 4. apply | The offsets, the tail and the files shrink. Then the epochs and the producers follow | `apply` |
-//! | 5. checkpoint | The log directory stores the lower recovery point and high watermark | `steps` |
+//! | 5. store | The log directory stores the lower recovery point and high watermark | `steps` |
 //! | 6. finish | The log accepts appends again | `steps` |
 //!
 //! After an error, the log keeps rejecting appends, and the next truncation continues the work. A *full* truncation
 //! removes all records, and lets the log start at any offset.
 //!
 //! `reset` is no part of these steps. It removes appends that the disk has failed to store, in any role.
+//! Neither is a *rewind* (`log::segments::rewind`), which shortens only the files, to write the same batches again.
+//!
+//! # After a crash
+//! - **Before step 3**, no record is removed yet. The leader reports the divergence again.
+//! - **While the journal has the entry**, a start limits the stored recovery point to the new end, repeats step 4
+//!   (`log::load::replay`), and lowers the stored high watermark. Step 4 removes the newest segment first.
+//! - **After step 6**, that repetition removes new records too. So all appends use the journal until a checkpoint
+//!   releases the entry, and the start appends them again. Step 5 does not release it.
 
 mod apply;
 mod reset;

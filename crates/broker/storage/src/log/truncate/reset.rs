@@ -18,7 +18,7 @@ impl Log {
         );
         // A segment writer that does not know about the loss yet can still write some of the appends. Wait until it has finished.
         self.segments.remove_unacknowledged_writes().or_else(|error| self.unless_deleted(error))?;
-        self.fail_pending_appends();
+        self.outdate_pending_work();
         self.reset_fetchable_end(&writer);
         self.truncate_memory(&mut writer, self.acknowledged_end()).or_else(|error| self.unless_deleted(error))?;
         // Records that were acknowledged from memory remain, but the journal may have dropped them.

@@ -45,7 +45,7 @@ impl Truncation {
             writer.leadership.check(Role::Follower, leader_epoch)?;
         }
         if offset >= log.log_end_offset() && !log.is_truncating() {
-            return Ok(Truncation::without_records(log, &writer, offset)?);
+            return Ok(Truncation::of_empty_epochs(log, &writer, offset)?);
         }
         let removes = if offset < log.local_log_start_offset() { Removes::All } else { Removes::Suffix };
         let can_cancel = leader_epoch.is_some() && !log.is_truncating();
@@ -73,7 +73,7 @@ impl Truncation {
     }
 
     /// Removes only the leader epochs that have no records.
-    fn without_records(log: &Arc<Log>, _writer: &Writer, offset: i64) -> Result<Truncation, StorageError> {
+    fn of_empty_epochs(log: &Arc<Log>, _writer: &Writer, offset: i64) -> Result<Truncation, StorageError> {
         log.state.check_intact()?;
         // The journal can contain lost appends until it works again. They would return at the next start.
         if let Some(refusal) = log.state.context.essential_refusal() {
