@@ -60,7 +60,7 @@
 //! Only missing pages need disk reads. While the journal writes, these reads are smaller and take turns with it.
 //!
 //! # Removing records
-//! 1. [`Log::delete_records`] or [`LogDir::apply_retention`] determines the new log start offset (`log::retention_rules`, pure).
+//! 1. [`Log::delete_records`] or [`LogDir::apply_retention`] determines the new log start offset (`log::retention::rules`, pure).
 //! 2. The journal stores the offset. It takes effect when it is durable.
 //! 3. Retention renames the segments below it to `.deleted`. Their files stay for `file.delete.delay.ms`, so that readers can finish.
 //!
