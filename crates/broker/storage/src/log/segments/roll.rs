@@ -35,7 +35,8 @@ impl LogSegments {
     /// Creates the files of an empty partition. They need no flush, because a start creates them again.
     pub(in crate::log) fn create_first_segment(&self) -> Result<(), StorageError> {
         let mut locked = self.lock();
-        let (base_offset, now_ms) = (self.state.tail.read().end_offset(), self.state.context.host.clock.now_ms());
+        let base_offset = self.state.tail.read().end_offset();
+        let now_ms = self.state.context.host.clock.now_ms();
         let segment = Segment::create(self.partition_dir.clone(), base_offset, now_ms)?;
         segment.empty_indexes()?;
         segment.release_file();
