@@ -4,7 +4,7 @@
 //! 2. A timer reviews the group. The group rebalances if a withheld partition is no longer blocked, or if a member has a partition to skip.
 //!
 //! The log does not store this state. A new coordinator treats each subscribed partition without a member as withheld, so its first review
-//! either keeps withholding the partition or releases it. `docs/decisions/holds.md` has the reasons.
+//! either keeps withholding the partition or releases it. `docs/decisions/withheld-partitions.md` has the reasons.
 
 mod key_order;
 mod skip;
