@@ -79,6 +79,8 @@ impl LeaderEpochs {
             return self.starts.len() != before;
         }
         self.starts.push(EpochStart { epoch, start_offset });
+        let newest = &self.starts[self.starts.len().saturating_sub(2)..];
+        assert!(are_ascending(newest), "a new leader epoch does not follow the last one: {newest:?}");
         true
     }
 
@@ -101,7 +103,7 @@ impl LeaderEpochs {
         stored != NO_LEADER_EPOCH && self.epoch_at(batch.last_offset()).is_some_and(|listed| listed != stored)
     }
 
-    /// Returns the list with the epochs of `batches`, which end at `end_offset`. Returns `None` if the epochs would fall.
+    /// Returns the list with the epochs of `batches`, which end at `end_offset`. `None` if it would not ascend.
     pub(crate) fn with_batches(&self, batches: &[EpochStart], end_offset: i64, log_end: i64) -> Option<LeaderEpochs> {
         let start_offset = batches.first()?.start_offset;
         let mut starts = Vec::from_iter(self.starts.iter().copied().filter(|it| it.start_offset < start_offset));
@@ -110,7 +112,7 @@ impl LeaderEpochs {
         starts.extend(next.map(|epoch| EpochStart { epoch, start_offset: end_offset }));
         starts.extend(self.starts.iter().filter(|it| it.start_offset >= end_offset));
         starts.dedup_by_key(|it| it.epoch);
-        starts.is_sorted_by_key(|it| it.epoch).then_some(LeaderEpochs { starts, last_deleted: self.last_deleted })
+        are_ascending(&starts).then_some(LeaderEpochs { starts, last_deleted: self.last_deleted })
     }
 
     /// Returns the largest epoch that is not above `epoch`, and its end offset, exclusive (OffsetForLeaderEpoch). Returns `None` if `epoch`
@@ -169,8 +171,13 @@ impl LeaderEpochs {
         }
         self.starts.drain(..last_removed);
         self.starts[0].start_offset = start_offset;
+        assert!(are_ascending(&self.starts), "the log start offset {start_offset} has passed a remaining leader epoch");
         true
     }
+}
+
+fn are_ascending(starts: &[EpochStart]) -> bool {
+    starts.is_sorted_by(|earlier, later| earlier.epoch < later.epoch && earlier.start_offset < later.start_offset)
 }
 
 /// Encodes the file.
@@ -186,7 +193,7 @@ pub(crate) fn decode(text: &str) -> Result<LeaderEpochs, Malformed> {
         let (epoch, start_offset) = line.split_once(char::is_whitespace)?;
         Some(EpochStart { epoch: epoch.parse().ok()?, start_offset: start_offset.trim().parse().ok()? })
     })?;
-    if !entries.is_sorted_by(|a, b| a.epoch < b.epoch && a.start_offset < b.start_offset) {
+    if !are_ascending(&entries) {
         return Err(Malformed::because("the leader epochs or their offsets do not ascend"));
     }
     Ok(LeaderEpochs::from_entries(entries))
@@ -237,6 +244,13 @@ mod tests {
     fn epochs(entries: &[(i32, i64)]) -> LeaderEpochs {
         let entry = |&(epoch, start_offset): &(i32, i64)| EpochStart { epoch, start_offset };
         LeaderEpochs { starts: entries.iter().map(entry).collect(), last_deleted: None }
+    }
+
+    #[test]
+    fn the_epochs_of_another_replica_are_refused_unless_their_offsets_ascend() {
+        let adopt = |batches: &[(i32, i64)]| epochs(&[(1, 0)]).with_batches(epochs(batches).entries(), 10, 10);
+        assert_eq!(adopt(&[(2, 5), (3, 6)]), Some(epochs(&[(1, 0), (2, 5), (3, 6)])));
+        assert_eq!(adopt(&[(2, 5), (3, 5)]), None);
     }
 
     #[test]

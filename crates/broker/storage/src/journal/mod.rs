@@ -471,6 +471,7 @@ impl Journal {
 
     /// Frees the ring up to `up_to`, inclusive. The segments must contain these entries, flushed.
     pub(crate) fn release(&self, up_to: Lsn) -> Result<(), StorageError> {
+        assert!(up_to <= self.durable(), "the journal releases entries that it has not written");
         let mut state = self.ring.lock();
         let Some(superblock) = state.ring.superblock_after(up_to, &state.superblock) else {
             state.release_failure = None;

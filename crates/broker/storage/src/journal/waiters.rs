@@ -62,6 +62,7 @@ impl Waiters {
     /// Records that all entries up to `durable` are on disk.
     pub(super) fn advance(&self, durable: Lsn) {
         let mut waiting = self.waiting.lock();
+        assert!(self.durable() <= durable, "the durable end of the journal falls");
         self.durable.store(durable.0, Ordering::Release);
         let later = waiting.callbacks.split_off(&(durable.0 + 1));
         let due = std::mem::replace(&mut waiting.callbacks, later);
@@ -95,6 +96,7 @@ impl Waiters {
     /// Resumes after a failure. All entries up to `submitted` that are not on disk are lost.
     pub(super) fn resume_after(&self, submitted: Lsn) {
         let mut waiting = self.waiting.lock();
+        assert!(self.durable() <= submitted, "the journal resumes before its durable end");
         let lost = self.durable().0 + 1..=submitted.0;
         if let Some(error) = waiting.failure.take()
             && !lost.is_empty()

@@ -237,6 +237,7 @@ impl Journal {
 
     fn note_frame(&self, mark: FrameMark) {
         let mut state = self.ring.lock();
+        assert_eq!(mark.sequence, state.ring.next_sequence(), "a frame does not follow the last one");
         state.ring.push(mark);
         state.written.set(mark.position..mark.position + mark.bytes, Lsn(mark.last_lsn));
         let full = state.ring.used_bytes() > state.ring.capacity() / 2;

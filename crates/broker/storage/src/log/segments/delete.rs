@@ -99,7 +99,10 @@ impl LogSegments {
             self.mark_deleted(segment, &mut files)?;
         }
         self.sync_partition_dir()?;
-        self.list.write().drain(..removed.len());
+        let mut list = self.list.write();
+        assert!(removed.len() < list.len(), "retention deletes the active segment of {}", self.state.id);
+        list.drain(..removed.len());
+        drop(list);
         self.retry_rebuilds();
         let is_removed = |segment: &Arc<Segment>| removed.iter().any(|removed| Arc::ptr_eq(removed, segment));
         locked.destage.unsynced.retain(|segment| !is_removed(segment));

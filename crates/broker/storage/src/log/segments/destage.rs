@@ -71,6 +71,7 @@ impl LockedSegments<'_> {
 
     /// Returns the segment for the next write, which starts with this batch.
     pub(super) fn begin_write(&mut self, first: &TailBatch) -> Result<Arc<Segment>, StorageError> {
+        assert!(!self.destage.must_rewind, "{} writes after a failed flush without a rewind", self.state.id);
         self.destage.finished = false;
         let segment = self.segment_for(first)?;
         if !self.destage.unsynced.iter().any(|known| Arc::ptr_eq(known, &segment)) {

@@ -122,6 +122,11 @@ impl LogSegments {
     }
 }
 
+/// Returns whether each segment starts above the previous one.
+pub(super) fn are_ascending(segments: &[Arc<Segment>]) -> bool {
+    segments.is_sorted_by(|earlier, later| earlier.base_offset() < later.base_offset())
+}
+
 /// Returns the index of the segment that contains an offset. Ignores the end offsets, which a truncation resets for a moment.
 fn index_holding(segments: &[Arc<Segment>], offset: i64) -> usize {
     segments.partition_point(|segment| segment.base_offset() <= offset).saturating_sub(1)

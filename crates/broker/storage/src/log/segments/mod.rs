@@ -53,6 +53,7 @@ pub(crate) use version::LogVersion;
 use super::state::LogState;
 use crate::files::leader_epochs::EpochStart;
 use crate::segment::{PartitionDir, Segment};
+use list::are_ascending;
 use replace::RewriteSlot;
 use version::VersionCounters;
 
@@ -63,7 +64,8 @@ pub struct LogSegments {
     state: Arc<LogState>,
     /// The file lock. A thread holds it while it writes, flushes, replaces or removes files.
     destage: Mutex<DestageState>,
-    /// In the order of the offsets. Changes only under the file lock, which a reader does not need.
+    /// The base offsets ascend. Compaction and damage can leave offsets without a batch between two segments.
+    /// Changes only under the file lock, which a reader does not need.
     list: RwLock<Vec<Arc<Segment>>>,
     version: VersionCounters,
     rewrite: RewriteSlot,
@@ -124,6 +126,7 @@ pub(super) struct LoadedSegments {
 
 impl LogSegments {
     pub(super) fn new(partition_dir: Arc<PartitionDir>, state: Arc<LogState>, loaded: LoadedSegments) -> LogSegments {
+        assert!(are_ascending(&loaded.list), "the loaded segments of {} are out of order", state.id);
         // A crash, or the clean shutdown of an empty log, leaves directory entries that are not flushed.
         let names_unsynced = !loaded.finished || state.offsets.destaged_end() == 0;
         let destage = DestageState {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use host::OpenMode;
 
+use super::list::are_ascending;
 use super::swap::{deleted_files, replace_files};
 use super::version::LogVersion;
 use super::{LockedSegments, LogSegments};
@@ -37,7 +38,7 @@ pub(crate) enum RepairPlace<'a> {
 pub(crate) enum ReplaceError {
     /// The log has changed since the rewrite began.
     Outdated,
-    /// The disk has failed before any file was renamed.
+    /// The disk has failed, or the new segment does not fit between its neighbors. No file was renamed.
     Storage(StorageError),
     /// The disk has failed among the renames. The next start completes or reverts them.
     Interrupted(StorageError),
@@ -68,6 +69,7 @@ impl RewriteSlot {
     }
 
     pub(crate) fn release(&self, next: RewriteState) {
+        assert!(self.is(RewriteState::Running), "a rewrite ends that has not begun");
         self.0.store(next as u8, Ordering::Release);
     }
 }
@@ -85,6 +87,7 @@ impl LogSegments {
         new: &Segment,
         replacement: &Replacement<'_>,
     ) -> Result<(), ReplaceError> {
+        assert!(self.rewrite.is(RewriteState::Running), "{} replaces segments outside a rewrite", self.state.id);
         let mut locked = self.lock();
         if self.is_truncated_since(version) {
             return Err(ReplaceError::Outdated);
@@ -190,14 +193,34 @@ impl LogSegments {
 }
 
 impl LockedSegments<'_> {
+    /// Returns the segments that `new` replaces. Fails if it does not start between their neighbors, because a repair
+    /// takes the offset of a missing segment from damaged files and other replicas.
+    fn originals_at(&self, position: Range<usize>, new: &Segment) -> Result<Vec<Arc<Segment>>, ReplaceError> {
+        let list = self.segments.list.read();
+        let base_offset = new.base_offset();
+        let follows = list[..position.start].last().is_none_or(|previous| previous.base_offset() < base_offset);
+        let precedes = list.get(position.end).is_none_or(|next| base_offset < next.base_offset());
+        if !follows || !precedes {
+            let reason = format!("the new segment {base_offset} does not fit between its neighbors");
+            return Err(ReplaceError::Storage(StorageError::Failing(reason.into())));
+        }
+        let originals = list[position].to_vec();
+        let keeps_start = originals.first().is_none_or(|first| first.base_offset() == base_offset);
+        assert!(keeps_start, "a rewrite moves the start of a segment of {}", self.state.id);
+        Ok(originals)
+    }
+
     /// Replaces a part of the list with the files of `new`: first on disk, then in memory. Readers then use `sealed`.
     fn swap_in(&mut self, position: Range<usize>, new: &Segment, sealed: Segment) -> Result<(), ReplaceError> {
-        let originals = self.segments.list.read()[position.clone()].to_vec();
+        let originals = self.originals_at(position.clone(), new)?;
         let end_offset = sealed.next_offset();
         sealed.take_max_timestamp_of(new);
         new.seal().map_err(|error| ReplaceError::Storage(error.into()))?;
         replace_files(&self.segments.partition_dir, &originals, new).map_err(ReplaceError::Interrupted)?;
-        self.segments.list.write().splice(position, [Arc::new(sealed)]);
+        let mut list = self.segments.list.write();
+        list.splice(position, [Arc::new(sealed)]);
+        assert!(are_ascending(&list), "a rewrite has left the segments of {} out of order", self.state.id);
+        drop(list);
         self.segments.version.count_replacement(&self.destage);
         // After a crash, some of the segments can still be marked as not flushed.
         let is_original = |segment: &Arc<Segment>| originals.iter().any(|known| Arc::ptr_eq(known, segment));

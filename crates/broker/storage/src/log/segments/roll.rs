@@ -28,7 +28,7 @@ impl LogSegments {
         self.sync_partition_dir()?;
         locked.destage.allocated_end = 0;
         locked.destage.finished = false;
-        self.list.write().push(Arc::new(segment));
+        locked.push(Arc::new(segment));
         Ok(true)
     }
 
@@ -40,7 +40,7 @@ impl LogSegments {
         let segment = Segment::create(self.partition_dir.clone(), base_offset, now_ms)?;
         segment.empty_indexes()?;
         segment.release_file();
-        self.list.write().push(Arc::new(segment));
+        locked.push(Arc::new(segment));
         locked.destage.finished = true;
         Ok(())
     }
@@ -74,8 +74,16 @@ impl LockedSegments<'_> {
         let segment = Arc::new(Segment::create(self.segments.partition_dir.clone(), base_offset, created_ms)?);
         self.destage.dir_unsynced = true;
         self.destage.allocated_end = 0;
-        self.segments.list.write().push(segment.clone());
+        self.push(segment.clone());
         Ok(segment)
+    }
+
+    /// Adds a segment at the end of the list.
+    pub(super) fn push(&self, segment: Arc<Segment>) {
+        let mut list = self.segments.list.write();
+        let follows = list.last().is_none_or(|last| last.base_offset() < segment.base_offset());
+        assert!(follows, "a new segment of {} does not follow the last one", self.state.id);
+        list.push(segment);
     }
 
     /// Completes a segment before the next one is created. Its final length must be on disk first. Otherwise recovery finds zeroes after the

@@ -102,7 +102,7 @@ impl LockedSegments<'_> {
         let next = || self.segments.list.write().pop_if(|last| last.base_offset() > offset);
         while let Some(last) = next() {
             if let Err(error) = self.remove_segment(&last) {
-                self.segments.list.write().push(last);
+                self.push(last);
                 return Err(error);
             }
             removed += 1;
@@ -115,6 +115,7 @@ impl LockedSegments<'_> {
         let Some(mut last) = self.segments.active() else { return Ok(()) };
         let (base_offset, now_ms) = (last.base_offset(), self.state.context.host.clock.now_ms());
         let index_interval_bytes = self.state.config.load().index_interval_bytes;
+        assert!(base_offset <= offset, "a segment of {} remains above its new end {offset}", self.state.id);
         if base_offset == offset {
             // No batch remains, so an empty file replaces it.
             last = Arc::new(Segment::create(self.segments.partition_dir.clone(), base_offset, now_ms)?);

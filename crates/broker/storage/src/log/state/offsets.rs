@@ -40,6 +40,8 @@ const FULL_TRUNCATION: i64 = -1;
 ///   reach the segment before the disk.
 /// - **The replicated and the acknowledged end.** The high watermark of the leader can be above the records of a follower.
 /// - **The log start offset and the ends of the segments.** The journal can delete records that are in no segment yet.
+/// - **The log start offset and the high watermark.** A replica that becomes the only one skips its missing first
+///   segments before its high watermark rises.
 pub(in crate::log) struct LogOffsets {
     log_start: AtomicI64,
     recovery_point: AtomicI64,
@@ -61,6 +63,7 @@ pub(in crate::log) struct LogOffsets {
 impl LogOffsets {
     /// Returns the offsets of a log whose records are all in segments. Limits the recovery point to the end, because it comes from a file.
     pub(in crate::log) fn new(log_start: i64, recovery_point: i64, end: i64) -> LogOffsets {
+        assert!(log_start <= end, "the log starts at {log_start}, after its end {end}");
         LogOffsets {
             log_start: log_start.into(),
             recovery_point: recovery_point.min(end).into(),
@@ -282,6 +285,7 @@ impl LogOffsets {
             offset.fetch_min(end, Ordering::AcqRel);
         }
         self.limit_replicated_end(end);
+        assert!(self.high_watermark() <= end, "the high watermark stays above the truncation to {end}");
         drop(truncations);
         self.destaged_end.fetch_min(end, Ordering::AcqRel);
         self.assert_order(destage);
@@ -304,6 +308,7 @@ impl LogOffsets {
         }
         self.limit_replicated_end(i64::MIN);
         self.raise_replicated_end(start);
+        assert_eq!(self.high_watermark(), start, "the high watermark of an empty log is not at its start");
         self.assert_order(destage);
     }
 

@@ -69,6 +69,8 @@ impl Tail {
 
     /// Appends a batch. Its arrival must not be below that of the previous batch.
     pub(super) fn push(&mut self, batch: TailBatch, arrival: u64) {
+        assert!(batch.base_offset <= self.end_offset, "a batch does not include the gap before it");
+        assert!(self.batches.back().is_none_or(|last| last.arrival <= arrival), "a batch arrives before the last one");
         self.end_offset = batch.last_offset + 1;
         self.end_position += batch.bytes.len() as u64;
         if self.batches.len() == self.batches.capacity() && self.batches.len() < DOUBLING_BATCHES_MIN {
@@ -142,6 +144,7 @@ impl Tail {
     /// Marks the next `count` batches as written to a segment.
     pub(in crate::log) fn note_destaged(&mut self, count: usize) {
         self.destaged += count;
+        assert!(self.destaged <= self.batches.len(), "more batches are written than the tail has");
     }
 
     /// Returns the offset from which all batches have at least this arrival.

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 /// What the metadata allows retention to delete. Both offsets are 0 after a start.
+/// They have no order: the stored end is also 0 while this log may differ from the tier.
 #[derive(Default)]
 pub(in crate::log) struct TierBounds {
     start: AtomicI64,
