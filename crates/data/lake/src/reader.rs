@@ -178,7 +178,7 @@ impl Reader {
     }
 
     /// A later timestamp shows a new record also where the lake has no fingerprint.
-    async fn first_unread(&mut self, partition: i32, cursor: &mut Cursor) -> Result<i64> {
+    async fn first_unread(&mut self, partition: i32, cursor: &Cursor) -> Result<i64> {
         let position = cursor.position(partition).offset;
         let Some(from) = cursor.unread_timestamp(partition) else { return Ok(position) };
         let found = match self.list_offsets(vec![partition], OffsetSpec::Timestamp(from)).await {

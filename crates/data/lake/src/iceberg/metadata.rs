@@ -124,7 +124,7 @@ pub struct Progress {
     /// The number of batches in or before which compaction or an erasure had removed records.
     #[serde(default)]
     pub gaps: u64,
-    /// No record before a partition's position has a later timestamp. It can lack the partitions that earlier versions began to read.
+    /// No record before a partition's position has a later timestamp. Each partition with a position has an entry.
     #[serde(default)]
     pub timestamps_max: BTreeMap<i32, i64>,
     #[serde(default, skip_serializing_if = "Losses::is_empty")]

@@ -45,8 +45,6 @@ pub struct Cursor {
     batches: u64,
     /// For each partition, the connection on which its log has agreed with `progress`.
     pub(super) compared: BTreeMap<i32, Connection>,
-    /// A guess for the highest timestamp of the partitions that earlier versions began to read.
-    created_ms: i64,
 }
 
 impl Cursor {
@@ -74,7 +72,6 @@ impl Cursor {
             turns: BTreeMap::new(),
             batches: 0,
             compared: BTreeMap::new(),
-            created_ms: chrono::Utc::now().timestamp_millis(),
         }
     }
 
@@ -90,20 +87,14 @@ impl Cursor {
 
     /// Returns the lowest timestamp that no record before the position has, unless the log has another history.
     pub fn unread_timestamp(&self, partition: i32) -> Option<i64> {
-        let guess = self.progress.partitions.contains_key(&partition).then_some(&self.created_ms);
-        let read = self.progress.timestamps_max.get(&partition).or(guess).filter(|read| **read >= 0)?;
+        let read = self.progress.timestamps_max.get(&partition).filter(|read| **read >= 0)?;
         read.checked_add(1)
     }
 
     /// Takes the offset of the log's first record from [`Cursor::unread_timestamp`] on, or -1. Returns the first offset that is certainly unread.
-    pub fn first_unread(&mut self, partition: i32, offset: i64) -> i64 {
+    pub fn first_unread(&self, partition: i32, offset: i64) -> i64 {
         let position = self.position(partition).offset;
-        if !(0..position).contains(&offset) {
-            self.progress.timestamps_max.entry(partition).or_insert(self.created_ms);
-        } else if self.progress.timestamps_max.contains_key(&partition) {
-            return offset;
-        }
-        position
+        if (0..position).contains(&offset) { offset } else { position }
     }
 
     /// Applies a finished comparison. Fails with `Truncated` if that moves the position back.
@@ -289,7 +280,7 @@ impl Cursor {
 
     fn rewind(&mut self, partition: i32, to: Position) -> Result<()> {
         let lost = self.position(partition).offset - to.offset;
-        self.progress.partitions.insert(partition, to);
+        self.set_position(partition, to);
         if lost == 0 {
             return Ok(());
         }
@@ -373,10 +364,13 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_an_earlier_version_notices_another_history_once_the_log_has_confirmed_a_guess() {
-        let mut cursor = at(100);
-        assert_eq!((cursor.unread_timestamp(0), cursor.unread_timestamp(1)), (Some(cursor.created_ms + 1), None));
-        assert_eq!([50, -1, 50].map(|offset| cursor.first_unread(0, offset)), [100, 100, 50]);
+    fn each_partition_with_a_position_has_a_highest_timestamp() {
+        let mut cursor = Cursor::new(Progress::default(), "a".into(), 100);
+        cursor.add(PartitionData::default()).unwrap();
+        cursor.reset(1, 5, 9).unwrap();
+        let diverging_epoch = EpochEndOffset { epoch: 0, end_offset: 0 };
+        cursor.add(PartitionData { partition_index: 2, diverging_epoch, ..PartitionData::default() }).unwrap();
+        assert_eq!(cursor.progress.timestamps_max, BTreeMap::from([(0, -1), (1, -1), (2, -1)]));
     }
 
     #[test]

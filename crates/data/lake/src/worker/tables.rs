@@ -220,6 +220,19 @@ fn check_profile(metadata: &Metadata, topic: &str) -> Result<()> {
     Ok(())
 }
 
+/// Refuses the progress of unreleased builds. With it, the lake could miss reused offsets, or delete the only copy of
+/// a lost record.
+fn check_progress(metadata: &Metadata, topic: &str) -> Result<()> {
+    let Some(snapshot) = metadata.snapshot() else { return Ok(()) };
+    let progress = &snapshot.summary.progress;
+    let lacks_timestamps = progress.partitions.keys().any(|partition| !progress.timestamps_max.contains_key(partition));
+    let lacks_losses = progress.truncated_offsets > 0 && progress.losses.is_empty();
+    if lacks_timestamps || lacks_losses {
+        return Err(LakeError::Unreleased(topic.to_owned()));
+    }
+    Ok(())
+}
+
 /// Returns `None` for a damaged file, which must not stop the table.
 async fn read_for_scan(store: &Store, file: &DataFile) -> Result<Option<Bytes>> {
     match read_data_file(store, &file.path).await {
@@ -253,6 +266,7 @@ impl Tables {
         if let Some(stored) = newest_version(store, &Kind::Records.location(store, topic)).await? {
             check_cluster(&stored.metadata, &source.cluster_id)?;
             check_profile(&stored.metadata, topic)?;
+            check_progress(&stored.metadata, topic)?;
         }
         let mut records = Maintained::open(store, Kind::Records, topic).await?;
         check_cluster(&records.writer.table.metadata, &source.cluster_id)?;

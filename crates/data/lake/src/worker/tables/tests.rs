@@ -79,6 +79,21 @@ async fn the_table_of_an_unreleased_build_is_refused_and_not_changed() {
     }
 }
 
+#[tokio::test]
+async fn a_table_whose_progress_lacks_timestamps_or_losses_is_refused() {
+    let partitions = [(0, Position { epoch: 0, offset: 1 })].into();
+    let without_timestamps = Progress { partitions, ..Progress::default() };
+    let without_losses = Progress { truncated_offsets: 1, ..Progress::default() };
+    for progress in [without_timestamps, without_losses] {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path().to_str().unwrap()).unwrap();
+        let mut tables = open(&store).await.unwrap();
+        tables.stage(vec![row(0, r#"{"a":1}"#)], "id", &Settings::default()).await.unwrap();
+        tables.commit(&progress, &Settings::default()).await.unwrap();
+        assert!(matches!(open(&store).await, Err(LakeError::Unreleased(_))));
+    }
+}
+
 async fn open(store: &Store) -> Result<Tables> {
     let topic = Topic { name: "t".into(), id: Uuid::default(), cluster_id: "c".into() };
     Tables::open(Arc::new(Shared::new(store.clone(), Duration::MAX, 1)), &topic).await

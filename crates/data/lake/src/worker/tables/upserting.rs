@@ -170,8 +170,9 @@ impl Upserts {
     /// Deletes the rows whose records only a tombstone can have removed. `is_late` says whether the lake can have missed one.
     fn apply_audit(&mut self, audit: &Audit, progress: &Progress, is_late: bool) {
         let Upserts { keys, deletes, saved, .. } = self;
-        // Earlier versions did not store which records are lost.
-        let has_unknown_losses = progress.losses.is_empty() && (saved.is_recreated || progress.truncated_offsets > 0);
+        // A commit before the first read of a recreated topic stores no losses. If a restore then brings the earlier
+        // topic back, the next cursor notes none either.
+        let has_unknown_losses = saved.is_recreated && progress.losses.is_empty();
         let is_lost = |row: Origin| has_unknown_losses || row.can_be_in(&progress.losses);
         let is_missing = |row: Origin| audit.lacks(row) && !is_lost(row);
         if is_late {

@@ -86,6 +86,7 @@ impl Lake {
         let rows = log[self.offset(partition)..].iter().map(|it| Row::new(partition, 0, it.clone()));
         self.tables.stage(rows.collect(), &self.progress.topic_id, &self.settings).await.unwrap();
         self.progress.partitions.insert(partition, Position { epoch: 0, offset: log.len() as i64 });
+        self.progress.timestamps_max.insert(partition, log.iter().map(|it| it.timestamp).max().unwrap_or(-1));
     }
 
     async fn commit(&mut self) {
@@ -365,6 +366,19 @@ async fn an_audit_keeps_the_rows_of_an_earlier_history_and_still_finds_other_del
     assert!(lake.property(INCOMPLETE_REASON).contains(MISSED), "a lost key can have had a tombstone too");
     lake.erase_key(1, "lost3").await;
     assert_eq!(lake.column("_offset"), ["lost1=1", "lost2=2", "new=2"]);
+}
+
+#[tokio::test]
+async fn an_audit_keeps_all_rows_if_a_topic_returns_before_the_lake_has_read_its_successor() {
+    let mut lake = Lake::new(9).await;
+    lake.produce(0, "missing", "{}");
+    lake.produce(0, "intact", "{}");
+    lake.complete().await;
+    let successor = Cursor::new(lake.progress.clone(), "successor".into(), 0);
+    lake.tables.commit(&successor.progress, &lake.settings).await.unwrap();
+    assert!(lake.tables.progress().losses.is_empty());
+    lake.audit(&[1], 0).await;
+    assert_eq!(lake.column("_offset"), ["intact=1", "missing=0"]);
 }
 
 #[tokio::test]
