@@ -21,7 +21,10 @@ pub fn heartbeat_key(cluster_id: &str, store_id: Uuid) -> String {
     format!("{cluster_id}/store/{store_id}.heartbeat")
 }
 
-/// Whether a store with these `folders` below the cluster id may get the identity. Earlier versions have uploaded without one.
+/// Whether a store with these `folders` below the cluster id may get the identity.
+///
+/// `yeoul storage restore` writes to the store itself, and can commit pointers before the store has an identity.
+/// A store without any of their folders is a bare mount point, or another store.
 pub fn may_identify(image: &Image, cluster_id: &str, folders: &[String]) -> bool {
     let has_manifest = |topic_id| {
         let partitions = image.topics.by_id(topic_id).into_iter().flat_map(|topic| topic.partitions());

@@ -152,7 +152,7 @@ fn the_interval_of_the_owner_decides_how_long_a_copy_waits() {
 }
 
 #[test]
-fn after_uploads_only_a_store_with_their_folder_gets_the_identity() {
+fn after_a_restore_only_a_store_with_a_restored_folder_gets_the_identity() {
     let (mut image, topic_id) = (Image::default(), Uuid([2; 16]));
     let pointer = TierPointer { manifest: "first".into(), ..Default::default() };
     let records: [MetadataRecord; 4] = [
