@@ -25,7 +25,7 @@ impl LogSegments {
 
     pub(crate) fn damaged(&self) -> impl Iterator<Item = Arc<Segment>> {
         let is_scanned = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.is_complete);
-        self.since(0).into_iter().filter(is_scanned).filter(|segment| !self.corrupt_ranges_of(segment).is_empty())
+        self.all().into_iter().filter(is_scanned).filter(|segment| !self.corrupt_ranges_of(segment).is_empty())
     }
 
     /// Omits deleted records, the history of a witness, and the gaps that compaction can have caused.
@@ -187,7 +187,7 @@ impl LogSegments {
             return self.state.context.suspects.add(&self.state.id, segment);
         }
         let locked = self.lock();
-        if self.position_of(std::slice::from_ref(segment)).is_none() || !self.state.status.is_open() {
+        if !self.contains(segment) || !self.state.status.is_open() {
             return;
         }
         let is_filled = findings.corrupt_ranges.last().is_some_and(|range| range.offsets.end > self.end_of(segment));

@@ -105,7 +105,7 @@ impl LockedSegments<'_> {
         let end_offset = self.state.offsets.destaged_end();
         self.destage.flushing_end = end_offset;
         self.release_space_ahead()?;
-        let active = self.segments.list.read().last().map(|segment| segment.base_offset());
+        let active = self.segments.active().map(|segment| segment.base_offset());
         let is_idle = std::mem::take(&mut self.destage.written_bytes) < DESTAGE_BYTES;
         for segment in self.destage.unsynced.clone() {
             let is_active = active == Some(segment.base_offset());

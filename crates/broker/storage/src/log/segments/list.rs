@@ -73,6 +73,11 @@ impl LogSegments {
         self.after(segment).map_or_else(|| segment.next_offset(), |next| next.base_offset())
     }
 
+    /// Returns `false` after a rewrite, a truncation or retention has taken the segment out of the list.
+    pub(super) fn contains(&self, segment: &Arc<Segment>) -> bool {
+        self.list.read().iter().any(|known| Arc::ptr_eq(known, segment))
+    }
+
     /// Returns the positions of these segments in the list, or `None` if the list has changed.
     pub(super) fn position_of(&self, originals: &[Arc<Segment>]) -> Option<std::ops::Range<usize>> {
         let segments = self.list.read();

@@ -161,7 +161,7 @@ impl LogSegments {
     pub(crate) fn restore_name(&self, segment: &Arc<Segment>) -> Result<(), ReplaceError> {
         let _locked = self.lock();
         let path = segment.path(names::LOG);
-        if self.position_of(std::slice::from_ref(segment)).is_none() || self.state.status.is_deleted() {
+        if !self.contains(segment) || self.state.status.is_deleted() {
             return Err(ReplaceError::Outdated);
         }
         let created = self.partition_dir.disk.open(&path, OpenMode::ReadWrite);

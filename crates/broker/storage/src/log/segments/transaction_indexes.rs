@@ -68,7 +68,7 @@ impl LogSegments {
     /// Keeps a segment unchanged for the end of its rebuild. Returns `None` if the rebuild is outdated or canceled.
     pub(crate) fn pin_for_rebuild(&self, segment: &Arc<Segment>, version: LogVersion) -> Option<PinnedSegment<'_>> {
         let locked = self.lock();
-        let is_in_log = self.list.read().iter().any(|known| Arc::ptr_eq(known, segment));
+        let is_in_log = self.contains(segment);
         if self.version.load().were_segments_truncated_since(version) || !is_in_log || self.is_canceling_rebuilds() {
             return None;
         }
