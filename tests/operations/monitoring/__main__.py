@@ -28,7 +28,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from tests.harness.bad_disks import evict_segments
 from tests.harness.batch import TRANSACTIONAL, batch, record
-from tests.harness.broker import Broker, frame, lists_a_broker, receive, yeoul_binary
+from tests.harness.broker import REPOSITORY, Broker, frame, lists_a_broker, receive, yeoul_binary
 from tests.harness.checks import check, wait_until
 from tests.harness.clusters import METADATA_LOG
 from tests.harness.ports import reserve_port
@@ -216,6 +216,19 @@ def health(broker):
     check(get(broker, "/health/live")[0] == 200, "not live")
     check(get(broker, "/health/ready") == (200, '{"status":"ready"}\n'), "not ready")
     check(get(broker, "/nothing")[0] == 404, "an unknown path does not return 404")
+
+
+def periodic_jobs(broker):
+    """A job shows its last success, or 0 without one. The page explains each job."""
+    name = "yeoul_job_last_success_timestamp_seconds"
+    begin = time.time()
+    wait_until(lambda: value(samples(broker), name, job_name="health-check") > begin - 2, ANSWER_SECONDS, "no recent health check")
+    jobs = {dict(labels)["job_name"]: at for (metric, labels), at in samples(broker).items() if metric == name}
+    check(max(jobs.values()) <= time.time(), f"a success is in the future: {jobs}")
+    check(jobs["metadata-backup"] == 0, "a backup has succeeded without tiered topics")
+    page = (REPOSITORY / "docs" / "metrics.md").read_text()
+    for job in jobs:
+        check(f"`{job.split(':')[0]}" in page, f"docs/metrics.md lacks the job {job}")
 
 
 def slow_requests(broker):
@@ -502,6 +515,7 @@ def main():
             if suite.step("create the topic for the limits", create_topic, broker):
                 suite.step("the broker logs and counts slow requests", slow_requests, broker)
                 suite.step("the broker sends spans to a collector", traces, broker, collector)
+                suite.step("periodic jobs show their last success", periodic_jobs, broker)
                 suite.step("the limit of connections per address", per_address, broker)
             suite.step("the broker with limits stops cleanly", broker.stop)
             suite.last_words_of(broker)

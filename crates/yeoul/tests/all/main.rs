@@ -1,5 +1,6 @@
 //! The integration tests of `yeoul`. They are one program, because Cargo compiles and links each program separately.
 
+mod background_jobs;
 mod crate_dependencies;
 mod repository;
 mod settings;

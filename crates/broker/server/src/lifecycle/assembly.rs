@@ -14,7 +14,6 @@ use protocol::Uuid;
 use quorum::{CommittedImage, Endpoint, Quorum, QuorumNetwork, QuorumSettings};
 use tasks::watch;
 use tokio::sync::mpsc::UnboundedSender;
-use tokio::task::JoinSet;
 
 use super::takeover::Takeover;
 use super::{Server, ServerOptions, log_dirs};
@@ -36,7 +35,7 @@ use crate::node::listeners::Listeners;
 use crate::node::memory::{MemoryShares, decompressed_bytes};
 use crate::node::outgoing::{Outgoing, Route};
 use crate::node::tier_store::StoreState;
-use crate::node::{Node, StartError};
+use crate::node::{Node, Phase, Scheduler, Shutdown, StartError};
 use crate::partitions::Partitions;
 use crate::partitions::tier::start::Starts;
 use crate::schemas::Schemas;
@@ -48,6 +47,7 @@ use crate::security::logins::Logins;
 /// The resources of a node.
 pub(super) struct Assembly<'a> {
     pub(super) host: Host,
+    pub(super) scheduler: Arc<Scheduler>,
     pub(super) sockets: Arc<dyn Sockets>,
     pub(super) outgoing: Outgoing,
     pub(super) config: BrokerConfig,
@@ -64,6 +64,7 @@ impl Assembly<'_> {
     /// Returns a node that takes part in the quorum, but serves no listener yet.
     pub(super) async fn finish(
         self,
+        shutdown: Shutdown,
         assigned: UnboundedSender<Assignment>,
         status: Arc<BrokerStatus>,
         http: Option<HttpListener>,
@@ -80,9 +81,8 @@ impl Assembly<'_> {
         }
         let quorum = joined?;
         let (publish, published) = watch::channel(Arc::default());
-        let (stopping, stopped) = watch::channel(false);
         let listeners = self.listeners;
-        let broker = Arc::new(self.into_broker(quorum, published, stopped));
+        let broker = Arc::new(self.into_broker(quorum, published));
         Ok(Server {
             publisher: spawn_publisher(publisher(&broker, publish, assigned), updates).map_err(StartError::Thread)?,
             network: Network::new(Arc::new(api::Requests::new(Arc::clone(&broker)))),
@@ -90,10 +90,8 @@ impl Assembly<'_> {
             cleaner: None,
             queue,
             movers: Vec::new(),
-            stopping,
-            retention: None,
+            shutdown,
             heartbeats: None,
-            membership_tasks: JoinSet::new(),
             addresses: listeners.clients.iter().map(|bound| (bound.listener.name.clone(), bound.address)).collect(),
             advertised: listeners.advertised.clone(),
             status,
@@ -126,14 +124,10 @@ impl Assembly<'_> {
         self.listeners.advertised_controllers.iter().cloned().map(endpoint).collect()
     }
 
-    fn into_broker(
-        self,
-        quorum: Arc<Quorum>,
-        published: watch::Receiver<Arc<CommittedImage>>,
-        stopping: watch::Receiver<bool>,
-    ) -> Broker {
+    fn into_broker(self, quorum: Arc<Quorum>, published: watch::Receiver<Arc<CommittedImage>>) -> Broker {
         let Assembly {
             host,
+            scheduler,
             sockets,
             outgoing,
             config,
@@ -163,7 +157,8 @@ impl Assembly<'_> {
             health: Default::default(),
             tier_store: StoreState::new(options.tier_store.clone(), incarnation.id),
             loggers: options.loggers.clone(),
-            stopping,
+            stopping: scheduler.canceled(Phase::Broker),
+            scheduler,
         });
         let security = Security::new(&node, certificates, logins, audit);
         let producers = ProducerMemory::new(Arc::clone(&security.client_state.producer_ids));
@@ -174,7 +169,7 @@ impl Assembly<'_> {
             coordinators: Coordinators::new(&node, &security.client_state),
             schemas: Schemas::new(options.schema_parser.clone()),
             monitoring: Monitoring::new(&node.host, options.console.is_some()),
-            meters: Meters::new(node.listeners.len(), Tracer::start(&node.config(), &node.host)),
+            meters: Meters::new(node.listeners.len(), Tracer::start(&node)),
             api: ApiState::default(),
             security,
             node,

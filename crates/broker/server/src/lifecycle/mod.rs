@@ -27,9 +27,7 @@ use std::sync::Arc;
 use config::Listener;
 use host::threads::JoinHandle;
 use storage::{Cleaner, Log, LogDirOptions};
-use tasks::watch;
 use tokio::sync::Notify;
-use tokio::task::{JoinHandle as JoinTask, JoinSet};
 
 use crate::lifecycle::publisher::Queue;
 use crate::membership::assignments;
@@ -38,6 +36,7 @@ use crate::monitoring::http::{self, Console, HttpListener};
 use crate::monitoring::inspection::LoginMode;
 use crate::monitoring::status::BrokerStatus;
 use crate::network::Network;
+use crate::node::Shutdown;
 use crate::node::loggers::Loggers;
 use crate::{Broker, Replacement, api};
 
@@ -74,10 +73,8 @@ pub struct Server {
     queue: Arc<Queue>,
     publisher: JoinHandle<()>,
     movers: Vec<JoinHandle<()>>,
-    stopping: watch::Sender<bool>,
-    retention: Option<JoinTask<()>>,
+    shutdown: Shutdown,
     heartbeats: Option<Heartbeats>,
-    membership_tasks: JoinSet<()>,
     addresses: Vec<(String, SocketAddr)>,
     advertised: Vec<Listener>,
     status: Arc<BrokerStatus>,

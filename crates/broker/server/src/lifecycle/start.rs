@@ -27,10 +27,10 @@ use crate::monitoring::http;
 use crate::monitoring::sampling;
 use crate::monitoring::status::{BrokerStatus, Serving, Stage};
 use crate::network::{Gate, Limits, connection_limits};
-use crate::node::StartError;
 use crate::node::listeners::{Bound, Listeners};
 use crate::node::memory::{MemoryShares, queued_bytes_max, result_bytes_max};
 use crate::node::outgoing::{Outgoing, Route};
+use crate::node::{Phase, Scheduler, StartError};
 use crate::partitions::moves::Mover;
 use crate::partitions::{fetch_sessions, replication};
 use crate::security::audit::AuditTrail;
@@ -103,7 +103,8 @@ impl Server {
         options: ServerOptions,
     ) -> Result<Server, StartError> {
         let outgoing = Outgoing::new(&config).map_err(StartError::Join)?;
-        let logins = Logins::start(&config)?;
+        let (scheduler, shutdown) = Scheduler::new(Arc::clone(&host.clock));
+        let logins = Logins::start(&config, &scheduler)?;
         let certificates = Certificates::load(&config, host.clock.now_ms())?;
         let loaded =
             quorum::load_directories(&host, &config.node.log_dirs, &config.node.metadata_log_dir, config.node.id)?;
@@ -119,6 +120,7 @@ impl Server {
         let (assign, assigned) = unbounded_channel();
         let assembly = Assembly {
             host,
+            scheduler,
             sockets,
             outgoing,
             config,
@@ -130,7 +132,7 @@ impl Server {
             listeners: &listeners,
             certificates,
         };
-        let mut server = assembly.finish(assign, status, http, registry).await?;
+        let mut server = assembly.finish(shutdown, assign, status, http, registry).await?;
         let Err(error) = server.serve(listeners, assigned, &options).await else { return Ok(server) };
         match (error, server.stop().await) {
             (StartError::Interrupted, Err(unclean)) => Err(unclean.into()),
@@ -148,19 +150,21 @@ impl Server {
         let (node, membership, directories) = (&broker.node, &broker.membership, &broker.log_dirs.directories);
         let roles = node.config().node.roles;
         let request = || registration::of_broker(node, membership.incarnation, directories, &listeners.advertised);
-        journal_watch::start(&self.log_dirs());
+        let jobs = &node.scheduler;
+        journal_watch::start(jobs, self.log_dirs());
         if roles.broker && !roles.witness && self.is_single_node().await? {
             // No other broker can register meanwhile, because the controller listeners are not served yet.
             single_node::register(node, directories, &request(), &listeners.advertised_controllers).await?;
         }
-        self.membership_tasks
-            .spawn(voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir)));
+        jobs.periodic("metadata-checkpoint", Phase::Membership, |success| {
+            voters::store_high_watermark(Arc::clone(node), Arc::clone(&directories.metadata().dir), success)
+        });
         connection_limits::follow(node, self.network.bounds()).await;
         if roles.controller {
             self.start_controller(listeners.controllers, listeners.advertised_controllers.clone());
         }
         self.catch_up(&mut listeners.clients, options).await?;
-        self.membership_tasks.spawn(pings::run(Arc::clone(node), Arc::clone(membership)));
+        jobs.spawn("pings", Phase::Membership, pings::run(Arc::clone(node), Arc::clone(membership)));
         // The first client must already get the certificates of the dynamic settings.
         certificates::follow(node, &broker.security.certificates).await;
         if roles.broker {
@@ -170,18 +174,18 @@ impl Server {
             self.heartbeats = Some(Heartbeats::start(node, membership, directories, request()));
             self.wait_until_unfenced(options).await?;
             self.start_broker(listeners.clients).map_err(StartError::Thread)?;
-            self.membership_tasks.spawn(addresses::warn_while_shared(Arc::clone(node)));
+            jobs.spawn("address-warning", Phase::Membership, addresses::warn_while_shared(Arc::clone(node)));
         }
         takeover::report(node);
-        let (own, bounds) = (Arc::clone(membership), self.network.bounds());
-        self.membership_tasks.spawn(health::watch(Arc::clone(node), own, Arc::clone(directories), bounds));
+        health::start(node, membership, directories, self.network.bounds());
         if options.replacement.is_some() {
-            self.membership_tasks.spawn(replacement::complete(Arc::clone(&broker), listeners.advertised_controllers));
+            let completion = replacement::complete(Arc::clone(&broker), listeners.advertised_controllers);
+            jobs.spawn("replacement", Phase::Membership, completion);
         } else if roles.witness && node.config().get(CONTROLLER_QUORUM_AUTO_JOIN_ENABLE) {
-            self.membership_tasks
-                .spawn(replacement::join_voters(Arc::clone(&broker), listeners.advertised_controllers));
+            let join = replacement::join_voters(Arc::clone(&broker), listeners.advertised_controllers);
+            jobs.spawn("voter-join", Phase::Membership, join);
         }
-        drop(tokio::spawn(assignments::run(Arc::clone(node), assigned)));
+        jobs.spawn("directory-assignments", Phase::Broker, assignments::run(Arc::clone(node), assigned));
         self.status.advance(Stage::Serving(Arc::new(Serving { broker, log_dirs: self.log_dirs() })));
         Ok(())
     }
@@ -230,47 +234,47 @@ impl Server {
 
     fn start_controller(&mut self, listeners: Vec<Bound>, advertised: Vec<Listener>) {
         let (node, membership) = (&self.broker.node, &self.broker.membership);
-        self.membership_tasks.spawn(active_controller::run(Arc::clone(node), Arc::clone(membership)));
-        self.membership_tasks.spawn(registration::register_controller(
-            Arc::clone(node),
-            membership.incarnation,
-            advertised,
-        ));
-        self.membership_tasks.spawn(voters::warn_while_not_voting(Arc::clone(node)));
-        self.membership_tasks.spawn(voters::warn_while_alone(Arc::clone(node)));
-        self.membership_tasks.spawn(takeover::end_when_complete(Arc::clone(node)));
-        self.membership_tasks.spawn(second_quorum::watch(Arc::clone(node)));
-        self.membership_tasks.spawn(delegation_tokens::remove_expired(Arc::clone(node)));
-        self.membership_tasks.spawn(super::erasures::settle(Arc::clone(node), self.broker.security.audit.clone()));
+        let jobs = &node.scheduler;
+        let ticks = active_controller::run(Arc::clone(node), Arc::clone(membership));
+        jobs.spawn("active-controller", Phase::Membership, ticks);
+        let registration = registration::register_controller(Arc::clone(node), membership.incarnation, advertised);
+        jobs.spawn("controller-registration", Phase::Membership, registration);
+        jobs.spawn("observer-warning", Phase::Membership, voters::warn_while_not_voting(Arc::clone(node)));
+        jobs.spawn("takeover-warning", Phase::Membership, voters::warn_while_alone(Arc::clone(node)));
+        jobs.spawn("takeover", Phase::Membership, takeover::end_when_complete(Arc::clone(node)));
+        jobs.spawn("second-quorum-warning", Phase::Membership, second_quorum::watch(Arc::clone(node)));
+        delegation_tokens::start_expiry(node);
+        let completion = super::erasures::settle(Arc::clone(node), self.broker.security.audit.clone());
+        jobs.spawn("erasure-completion", Phase::Membership, completion);
         // Changes wait for the fetches of the voters, so a limit on requests would block their commit. The memory budget still applies.
         self.listen(listeners, self.addresses.len(), usize::MAX);
     }
 
     fn start_broker(&mut self, listeners: Vec<Bound>) -> std::io::Result<()> {
         let broker = Arc::clone(&self.broker);
+        let jobs = &broker.node.scheduler;
         access::warn_at_start(&broker.node, broker.security.authorizer.as_deref());
         // The other brokers of a cluster may register later.
         if broker.node.quorum.is_only_voter() {
             group_replicas::warn_at_start(&broker);
         }
         self.movers = Mover::start(&broker.node, &broker.log_dirs.directories, &broker.partitions.moves)?;
-        self.retention = Some(retention::spawn(self.log_dirs(), &broker.node));
+        retention::start(&broker.node, self.log_dirs());
         producer_expiry::start(&broker.node, &broker.log_dirs);
         producer_memory::start(&broker.node, &broker.log_dirs);
         fetch_sessions::expiry::start(&broker.node, &broker.partitions.fetch_sessions);
         replication::start(&broker.node, &broker.partitions.replicas, &broker.log_dirs.directories);
         crate::partitions::erasures::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
-        self.membership_tasks.spawn(super::tier_notices::log(Arc::clone(&broker.node)));
-        self.membership_tasks.spawn(crate::partitions::tier::deletion::run(
-            Arc::clone(&broker.node),
-            Arc::clone(&broker.partitions.tier),
-        ));
+        jobs.spawn("tier-notices", Phase::Membership, super::tier_notices::log(Arc::clone(&broker.node)));
+        let deletion =
+            crate::partitions::tier::deletion::run(Arc::clone(&broker.node), Arc::clone(&broker.partitions.tier));
+        jobs.spawn("tier-deletion", Phase::Membership, deletion);
         crate::partitions::scrub::start(&broker.node, &broker.partitions, &broker.log_dirs.directories);
         if !broker.node.is_witness() {
             self.queue.watch_tier(&broker.node, &broker.partitions);
             crate::partitions::tier::leader::start(&broker.node, &broker.partitions);
             crate::coordinators::groups::backup::start(&broker);
-            broker.node.spawn_until_stop(crate::schemas::backup::run(Arc::clone(&broker)));
+            jobs.spawn("schema-backup", Phase::Broker, crate::schemas::backup::run(Arc::clone(&broker)));
             if broker.node.config().monitoring.registry_listener.is_some() {
                 crate::schemas::follower::start(&broker);
             }

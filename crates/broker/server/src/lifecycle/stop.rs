@@ -8,7 +8,7 @@ use storage::StorageError;
 use super::{Server, log_dirs};
 use crate::membership::{single_node, voters};
 use crate::monitoring::status::Stage;
-use crate::node::Node;
+use crate::node::{Node, Phase};
 
 /// The time that connections have to receive their last responses when the broker stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -22,8 +22,8 @@ impl Server {
     pub async fn stop(mut self) -> Result<(), StorageError> {
         self.status.advance(Stage::Stopping);
         self.stop_broker().await;
-        self.membership_tasks.shutdown().await;
-        let Server { broker, network, cleaner, queue, publisher, http, .. } = self;
+        self.shutdown.stop(Phase::Membership).await;
+        let Server { broker, network, cleaner, queue, publisher, http, shutdown, .. } = self;
         stop_quorum(&broker.node).await;
         network.stop(STOP_TIMEOUT).await;
         if let Some(audit) = &broker.security.audit {
@@ -39,6 +39,7 @@ impl Server {
             log_dirs::close(&directories, epoch)
         });
         let closed = closed.await.unwrap_or(Err(StorageError::Closed));
+        shutdown.stop(Phase::Last).await;
         drop(http);
         closed
     }
@@ -47,22 +48,21 @@ impl Server {
         let broker = Arc::clone(&self.broker);
         let Some(heartbeats) = self.heartbeats.take() else { return self.stop_serving().await };
         if single_node::is_single(&broker.node) {
-            heartbeats.cancel().await;
+            self.shutdown.stop(Phase::Heartbeats).await;
             self.stop_serving().await;
             single_node::leave(&broker.node).await;
         } else {
             heartbeats.shut_down(&broker.node).await;
+            self.shutdown.stop(Phase::Heartbeats).await;
             self.stop_serving().await;
         }
     }
 
     async fn stop_serving(&mut self) {
-        self.stopping.send_replace(true);
+        self.shutdown.cancel(Phase::Broker);
         self.broker.coordinators.stop();
-        // A retention run may be in progress.
-        if let Some(retention) = self.retention.take() {
-            let _ = retention.await;
-        }
+        // This waits for a running retention, which must not delay the coordinators.
+        self.shutdown.stop(Phase::Broker).await;
         self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
         self.broker.partitions.moves.stop();
         let movers = std::mem::take(&mut self.movers);

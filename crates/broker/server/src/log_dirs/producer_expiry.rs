@@ -1,35 +1,31 @@
 //! Expires inactive producer ids (`producer.id.expiration.ms`), so that the memory for producer state is limited.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::LogDirs;
-use crate::node::Node;
+use crate::node::{LastSuccess, Node, Phase};
 
 /// Twice the time for which librdkafka retries by default.
 const RETRIES_MS: i64 = 600_000;
 
 /// Checks periodically until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
-    tokio::spawn(run(Arc::downgrade(node), Arc::downgrade(log_dirs)));
+    let work = |success| run(Arc::clone(node), Arc::clone(log_dirs), success);
+    node.scheduler.periodic("producer-expiry", Phase::Broker, work);
 }
 
-async fn run(node: Weak<Node>, log_dirs: Weak<LogDirs>) {
+async fn run(node: Arc<Node>, log_dirs: Arc<LogDirs>, success: LastSuccess) {
     let mut first_check_ms = None;
-    while let Some((pause, mut stopping)) = node.upgrade().map(|node| {
+    loop {
         let pause_ms = node.config().logs.producer_id_expiration_check_interval_ms;
-        (Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1)), node.stopping.clone())
-    }) {
-        tokio::select! {
-            biased;
-            () = tokio::time::sleep(pause) => {}
-            _ = stopping.wait_for(|stopping| *stopping) => return,
-        }
-        if let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade()) {
-            let uptime_ms = node.host.clock.uptime_ms();
-            let watched_ms = uptime_ms - *first_check_ms.get_or_insert(uptime_ms);
-            let _ = tasks::spawn_blocking(move || expire(&node, &log_dirs, uptime_ms, watched_ms)).await;
-        }
+        tokio::time::sleep(Duration::from_millis(u64::try_from(pause_ms).unwrap_or(1))).await;
+        let uptime_ms = node.host.clock.uptime_ms();
+        let watched_ms = uptime_ms - *first_check_ms.get_or_insert(uptime_ms);
+        let node = Arc::clone(&node);
+        let log_dirs = Arc::clone(&log_dirs);
+        let expired = tasks::spawn_blocking(move || expire(&node, &log_dirs, uptime_ms, watched_ms)).await;
+        success.record_if(expired.is_ok());
     }
 }
 

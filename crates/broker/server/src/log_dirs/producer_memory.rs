@@ -11,11 +11,10 @@ use host::{HashMap, HashSet};
 use protocol::ErrorCode;
 use quota::{Holder, OTHER_BROKERS};
 use storage::Log;
-use tokio::time::timeout;
 
 use super::LogDirs;
 use super::directories::Directories;
-use crate::node::Node;
+use crate::node::{Node, Phase};
 use crate::security::client_state::{Lease, Table};
 
 /// The state of a producer in a partition, with its lease.
@@ -120,15 +119,15 @@ impl ProducerMemory {
 /// Counts the loaded producers now, and then recounts periodically until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, log_dirs: &Arc<LogDirs>) {
     log_dirs.producers.recount(node, &log_dirs.directories);
-    let (node, log_dirs, mut stopping) = (Arc::downgrade(node), Arc::downgrade(log_dirs), node.stopping.clone());
-    tokio::spawn(async move {
-        while timeout(RECOUNT_PAUSE, stopping.wait_for(|stopping| *stopping)).await.is_err()
-            && let Some((node, log_dirs)) = node.upgrade().zip(log_dirs.upgrade())
-        {
-            // An append can hold the lock of a log, and a tokio worker must not wait for thousands of them.
-            let _ = tasks::spawn_blocking(move || log_dirs.producers.recount(&node, &log_dirs.directories)).await;
-        }
-    });
+    let shared = Arc::clone(node);
+    let log_dirs = Arc::clone(log_dirs);
+    let round = move || recount_in_thread(Arc::clone(&shared), Arc::clone(&log_dirs));
+    node.scheduler.every("producer-recount", Phase::Broker, RECOUNT_PAUSE, round);
+}
+
+/// An append can hold the lock of a log, and a tokio worker must not wait for thousands of them.
+async fn recount_in_thread(node: Arc<Node>, log_dirs: Arc<LogDirs>) -> bool {
+    tasks::spawn_blocking(move || log_dirs.producers.recount(&node, &log_dirs.directories)).await.is_ok()
 }
 
 fn key_of(log: &Log) -> (Arc<str>, i32) {

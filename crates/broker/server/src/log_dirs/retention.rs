@@ -9,29 +9,31 @@ use std::time::Duration;
 
 use protocol::Uuid;
 use storage::LogDir;
-use tokio::task::JoinHandle;
 
-use crate::node::Node;
+use crate::node::{LastSuccess, Node, Phase};
 
-/// Checks these directories periodically until the broker stops.
-pub(crate) fn spawn(dirs: Vec<Arc<LogDir>>, node: &Arc<Node>) -> JoinHandle<()> {
-    let (node, mut stopping, settings) = (Arc::clone(node), node.stopping.clone(), &node.config().logs);
-    let first = milliseconds(settings.initial_task_delay_ms);
-    let interval = milliseconds(settings.retention_check_interval_ms).max(Duration::from_millis(1));
-    tokio::spawn(async move {
-        let mut pause = first;
-        while tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await.is_err() {
-            apply(&node, &dirs).await;
-            pause = interval;
-        }
-    })
+/// Checks these directories periodically until the broker stops. The shutdown waits for a running check.
+pub(crate) fn start(node: &Arc<Node>, dirs: Vec<Arc<LogDir>>) {
+    node.scheduler.uninterrupted("retention", Phase::Broker, |success| run(Arc::clone(node), dirs, success));
+}
+
+async fn run(node: Arc<Node>, dirs: Vec<Arc<LogDir>>, success: LastSuccess) {
+    let mut stopping = node.stopping.clone();
+    let mut pause = milliseconds(node.config().logs.initial_task_delay_ms);
+    let interval = milliseconds(node.config().logs.retention_check_interval_ms).max(Duration::from_millis(1));
+    while tokio::time::timeout(pause, stopping.wait_for(|stopping| *stopping)).await.is_err() {
+        success.record_if(apply(&node, &dirs).await);
+        pause = interval;
+    }
 }
 
 fn milliseconds(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-async fn apply(node: &Node, dirs: &[Arc<LogDir>]) {
+/// Returns whether it has succeeded in all online directories.
+async fn apply(node: &Node, dirs: &[Arc<LogDir>]) -> bool {
+    let mut has_succeeded = true;
     for dir in dirs.iter().filter(|dir| dir.failure().is_none()) {
         let (dir, committed, node_id) = (Arc::clone(dir), node.quorum.image(), node.id);
         let lags = move |topic_id: Uuid, number| {
@@ -43,8 +45,11 @@ async fn apply(node: &Node, dirs: &[Arc<LogDir>]) {
             let path = dir.path().to_owned();
             dir.apply_retention().map_err(|error| (path, error))
         });
-        if let Ok(Err((dir, error))) = applied.await {
+        let result = applied.await;
+        has_succeeded &= matches!(result, Ok(Ok(())));
+        if let Ok(Err((dir, error))) = result {
             tracing::error!(dir = %dir.display(), %error, "cannot delete expired segments");
         }
     }
+    has_succeeded
 }

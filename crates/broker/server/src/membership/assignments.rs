@@ -21,23 +21,14 @@ const ASSIGNMENTS_MAX: usize = 2250;
 type Unreported = BTreeMap<(Uuid, i32), Assignment>;
 
 /// Reports assignments until the broker stops.
-pub(crate) async fn run(node: Arc<Node>, assigned: UnboundedReceiver<Assignment>) {
-    let mut stopping = node.stopping.clone();
-    tokio::select! {
-        biased;
-        _ = stopping.wait_for(|stopping| *stopping) => {}
-        _ = report_all(&node, assigned) => {}
-    }
-}
-
-async fn report_all(node: &Node, mut assigned: UnboundedReceiver<Assignment>) -> Option<()> {
+pub(crate) async fn run(node: Arc<Node>, mut assigned: UnboundedReceiver<Assignment>) {
     let mut unreported = Unreported::new();
     loop {
         while unreported.is_empty() || !assigned.is_empty() {
-            let new = assigned.recv().await?;
+            let Some(new) = assigned.recv().await else { return };
             unreported.insert((new.topic_id, new.partition), new);
         }
-        if let Err(error) = report_some(node, &mut unreported).await {
+        if let Err(error) = report_some(&node, &mut unreported).await {
             tracing::warn!(error, "cannot report the log directories to the controller; retrying");
             tokio::time::sleep(RETRY).await;
         }

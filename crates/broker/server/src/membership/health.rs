@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use config::keys::broker::BROKER_SESSION_TIMEOUT_MS;
 use controller::DiskHealth;
+use futures::FutureExt;
 use futures::future::join3;
-use tokio::task::JoinSet;
+use tasks::Blocking;
 use tokio::time::{sleep, timeout};
 
 use super::{Membership, voters};
 use crate::log_dirs::directories::Directories;
 use crate::network::Bounds;
-use crate::node::Node;
+use crate::node::{LastSuccess, Node, Phase};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time in which the probes of the other controllers can show that they have ended.
@@ -24,10 +25,21 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time in which a resumed node handles the messages that have waited in its sockets.
 const BACKLOG_MS: i64 = 500;
 
-/// Runs until it is canceled.
-pub(crate) async fn watch(node: Arc<Node>, membership: Arc<Membership>, directories: Arc<Directories>, bounds: Bounds) {
+/// Watches the disks and the links until the node stops.
+pub(crate) fn start(node: &Arc<Node>, membership: &Arc<Membership>, directories: &Arc<Directories>, bounds: Bounds) {
+    let work = |success| watch(Arc::clone(node), Arc::clone(membership), Arc::clone(directories), bounds, success);
+    node.scheduler.periodic("health-check", Phase::Membership, work);
+}
+
+async fn watch(
+    node: Arc<Node>,
+    membership: Arc<Membership>,
+    directories: Arc<Directories>,
+    bounds: Bounds,
+    success: LastSuccess,
+) {
     let session_ms = session_ms(&node);
-    let disks = watch_disks(&node, &membership, &directories, &bounds, session_ms);
+    let disks = watch_disks(&node, &membership, &directories, &bounds, session_ms, success);
     join3(disks, watch_links(&node, &bounds, session_ms), catch_up_after_absences(&node)).await;
 }
 
@@ -41,6 +53,7 @@ async fn watch_disks(
     directories: &Arc<Directories>,
     bounds: &Bounds,
     session_ms: i64,
+    success: LastSuccess,
 ) {
     let (mut disks, mut probe, health) = (DiskHealth::new(session_ms), Probe::default(), &node.health);
     loop {
@@ -66,6 +79,7 @@ async fn watch_disks(
             membership.directories_changed.notify_one();
         }
         bounds.refuse_clients(disks.hangs() && health.is_fenced.get());
+        success.record();
     }
 }
 
@@ -82,18 +96,18 @@ fn report_disks(hangs: bool) {
 /// A small durable write to each log directory.
 #[derive(Default)]
 struct Probe {
-    running: JoinSet<()>,
+    running: Option<Blocking<()>>,
     started_ms: i64,
 }
 
 impl Probe {
     /// Returns for how long the last probe has been waiting. Starts the next one if it has ended.
     fn pending_ms(&mut self, now_ms: i64, directories: &Arc<Directories>, membership: &Membership) -> i64 {
-        if self.running.is_empty() || self.running.try_join_next().is_some() {
+        if self.running.as_mut().is_none_or(|write| write.now_or_never().is_some()) {
             let (directories, id) = (Arc::clone(directories), membership.incarnation.id);
             // Any result shows that the disk answers. The directory handles errors when it writes records.
             let write = move || directories.online().for_each(|opened| _ = opened.dir.store_incarnation(id));
-            self.running.spawn(async { _ = tasks::spawn_blocking(write).await });
+            self.running = Some(tasks::spawn_blocking(write));
             self.started_ms = now_ms;
         }
         now_ms - self.started_ms

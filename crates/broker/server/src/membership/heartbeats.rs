@@ -11,14 +11,13 @@ use protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use quorum::CommittedImage;
 use tasks::watch;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::heartbeat_channel::{HeartbeatChannel, LifecycleResponse};
 use super::{Incarnation, Membership, health, sleep_until, voters};
 use crate::log_dirs::directories::Directories;
 use crate::meters::LogLimiter;
-use crate::node::Node;
+use crate::node::{Node, Phase};
 
 /// The time for a controlled shutdown. The controller waits for all other brokers, so a silent broker can delay it by 9 s.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
@@ -27,10 +26,10 @@ const LAST_METADATA_MAX: Duration = Duration::from_millis(500);
 /// Requests fail during each election, so only longer failures are worth a warning.
 const QUIET_FAILURE_MS: i64 = 2_000;
 
-/// The task that sends the heartbeats. Dropping this ends the task.
+/// Controls the job that sends the heartbeats.
 pub(crate) struct Heartbeats {
-    task: JoinSet<()>,
     shutdown: Arc<Notify>,
+    /// Closes when the job ends.
     epoch: watch::Receiver<Option<i64>>,
 }
 
@@ -63,9 +62,8 @@ impl Heartbeats {
                 ..Default::default()
             });
         }
-        let mut task = JoinSet::new();
-        task.spawn(shell.run());
-        Heartbeats { task, shutdown, epoch }
+        node.scheduler.spawn("heartbeats", Phase::Heartbeats, shell.run());
+        Heartbeats { shutdown, epoch }
     }
 
     /// Waits until the broker has its epoch, and has applied the metadata that unfences it.
@@ -74,17 +72,12 @@ impl Heartbeats {
         let _ = node.published.clone().wait_for(|published| incarnation.is_unfenced(&published.image)).await;
     }
 
-    /// Ends the heartbeats without a controlled shutdown.
-    pub(crate) async fn cancel(mut self) {
-        self.task.shutdown().await;
-    }
-
     /// Asks the controller to move the leaderships of this broker, and waits for a limited time.
     pub(crate) async fn shut_down(mut self, node: &Node) {
         self.shutdown.notify_one();
         let reason = tokio::select! {
             biased;
-            _ = self.task.join_next() => return,
+            _ = self.epoch.wait_for(|_| false) => return,
             _ = node.quorum.ended() => "this node cannot read the metadata",
             () = voters::majority_ended(node) => "a majority of the controllers does not run",
             () = sleep(SHUTDOWN_MAX) => "the active controller did not confirm it in time",

@@ -12,8 +12,8 @@ use storage::LogDir;
 use tokio::time::{sleep, timeout};
 
 use crate::meters::LogLimiter;
-use crate::node::Node;
 use crate::node::outgoing::Route;
+use crate::node::{LastSuccess, Node};
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The interval of the checks while this node stops.
@@ -138,14 +138,15 @@ pub(crate) async fn warn_while_alone(node: Arc<Node>) {
 }
 
 /// Stores the high watermark of the metadata log, so that this node notices a leader without these records even after a crash.
-pub(crate) async fn store_high_watermark(node: Arc<Node>, dir: Arc<LogDir>) {
+pub(crate) async fn store_high_watermark(node: Arc<Node>, dir: Arc<LogDir>, success: LastSuccess) {
     let mut published = node.published.clone();
     while published.changed().await.is_ok() {
         sleep(STORE_INTERVAL).await;
         if !node.quorum.is_only_voter() {
             let dir = Arc::clone(&dir);
             // An older offset is valid too, and the directory reports a failed disk itself.
-            let _ = tasks::spawn_blocking(move || dir.store_high_watermarks()).await;
+            let stored = tasks::spawn_blocking(move || dir.store_high_watermarks()).await;
+            success.record_if(matches!(stored, Ok(Ok(()))));
         }
     }
 }

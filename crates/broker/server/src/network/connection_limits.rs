@@ -9,21 +9,20 @@ use host::HashMap;
 use protocol::Listener;
 
 use crate::network::{Bounds, ConnectionLimits, ListenerLimits, Role};
-use crate::node::Node;
 use crate::node::memory::MemoryShares;
+use crate::node::{Node, Phase};
 
 /// Sets the limits now and after each change of the settings, until the broker stops.
 pub(crate) async fn follow(node: &Arc<Node>, bounds: Bounds) {
     let mut published = node.published.clone();
     let mut known = node.config();
     bounds.set(resolved(&known, &node.listeners).await);
-    let node = Arc::downgrade(node);
-    tokio::spawn(async move {
+    let shared = Arc::clone(node);
+    node.scheduler.spawn("connection-limits", Phase::Last, async move {
         while published.changed().await.is_ok() {
-            let Some(node) = node.upgrade() else { return };
-            let config = node.config();
+            let config = shared.config();
             if config.limits != known.limits || config.values() != known.values() {
-                bounds.set(resolved(&config, &node.listeners).await);
+                bounds.set(resolved(&config, &shared.listeners).await);
                 known = config;
             }
         }

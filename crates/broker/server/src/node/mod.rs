@@ -8,6 +8,7 @@
 //! | `inspect` | the messages with which a console reaches another broker |
 //! | `health` | whether the disks and the links of this node work |
 //! | `tier_store` | opens the store of the tiered topics, and checks its identity and its owner |
+//! | `scheduler` | starts, names and stops the background jobs |
 //! | `listeners` | binds the listeners |
 //! | `internal_topics`, `memory` | the settings of Kafka's internal topics, and the shares of the memory (pure) |
 //! | `loggers` | the log levels that clients can change |
@@ -28,6 +29,7 @@ pub(crate) mod outgoing;
 pub(crate) mod tier_store;
 
 mod change_error;
+mod scheduler;
 mod start_error;
 
 use std::sync::Arc;
@@ -53,6 +55,7 @@ use controller_channel::ControllerChannel;
 use loggers::Loggers;
 use memory::MemoryShares;
 use outgoing::{Outgoing, Route};
+pub(crate) use scheduler::{LastSuccess, Phase, Scheduler, Shutdown};
 pub use start_error::StartError;
 
 /// The identity of this process in its cluster, and its view of the cluster.
@@ -80,7 +83,8 @@ pub(crate) struct Node {
     pub(crate) tier_store: tier_store::StoreState,
     /// None if the process log does not belong to the broker.
     pub(crate) loggers: Option<Loggers>,
-    /// Becomes true when the broker stops.
+    pub(crate) scheduler: Arc<Scheduler>,
+    /// Becomes true in [`Phase::Broker`] of the shutdown. Requests then stop waiting.
     pub(crate) stopping: watch::Receiver<bool>,
 }
 
@@ -93,18 +97,6 @@ impl Node {
     /// Returns the last metadata image that this broker has applied: its logs exist and its settings are in effect.
     pub(crate) fn published(&self) -> Arc<CommittedImage> {
         self.published.get()
-    }
-
-    /// Runs work in a task, and drops the work when the broker stops.
-    pub(crate) fn spawn_until_stop(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let mut stopping = self.stopping.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                biased;
-                _ = stopping.wait_for(|stopping| *stopping) => {}
-                () = work => {}
-            }
-        });
     }
 
     /// Returns the current configuration.

@@ -22,7 +22,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::log_dirs::directories::{Directories, OpenDirectory};
-use crate::node::Node;
+use crate::node::{Node, Phase};
 use crate::partitions::Partitions;
 use crate::partitions::tier::Tier;
 
@@ -87,7 +87,7 @@ impl Erasures {
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, directories: &Arc<Directories>) {
     let (directories, tier) = (Arc::clone(directories), Arc::clone(&partitions.tier));
     let eraser = Eraser { node: Arc::clone(node), directories, tier, outcomes: BTreeMap::new() };
-    node.spawn_until_stop(eraser.run(Arc::clone(&partitions.erasures)));
+    node.scheduler.spawn("erasure", Phase::Broker, eraser.run(Arc::clone(&partitions.erasures)));
 }
 
 struct Eraser {

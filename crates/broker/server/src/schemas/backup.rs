@@ -25,7 +25,7 @@ use super::feed::{self, Bookmark};
 use super::follower::DECOMPRESSED_BYTES_MAX;
 use super::{PATIENCE, RETRY_PAUSE, Unavailable, catch_up, writer};
 use crate::Broker;
-use crate::node::{Node, long_work};
+use crate::node::{Node, Phase, long_work};
 use crate::partitions::tier::backup::{checked_folder, delete_old, folder};
 
 const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ pub(super) fn check_recovered(broker: &Broker) -> Result<(), Unavailable> {
 /// Runs until the node stops. It has a timer only on the leader of `_schemas`, and only with tiered topics.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let (node, mut published) = (&broker.node, broker.node.published.clone());
-    node.spawn_until_stop(release_records(Arc::clone(&broker)));
+    node.scheduler.spawn("schema-backup-barrier", Phase::Broker, release_records(Arc::clone(&broker)));
     while let Err(obstacle) = recover(&broker).await {
         pause_after(&broker, obstacle).await;
     }

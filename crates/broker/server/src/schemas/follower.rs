@@ -17,7 +17,7 @@ use super::feed::{self, Bookmark, Portion};
 use super::{CATCH_UP_TIMEOUT, Snapshot, Unavailable, writer};
 use crate::Broker;
 use crate::membership::health;
-use crate::node::{Node, long_work, topic_settings};
+use crate::node::{Node, Phase, long_work, topic_settings};
 
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The pause of the background task after a failure.
@@ -55,8 +55,8 @@ impl Rounds {
 /// Starts to follow the topic, unless the broker does so already. Without the topic, the tasks only wait.
 pub(crate) fn start(broker: &Arc<Broker>) {
     if !broker.schemas.rounds.is_running.swap(true, Ordering::SeqCst) {
-        broker.node.spawn_until_stop(run_rounds(Arc::clone(broker)));
-        broker.node.spawn_until_stop(watch_leader(Arc::clone(broker)));
+        broker.node.scheduler.spawn("schema-reader", Phase::Broker, run_rounds(Arc::clone(broker)));
+        broker.node.scheduler.spawn("schema-watch", Phase::Broker, watch_leader(Arc::clone(broker)));
     }
 }
 

@@ -11,7 +11,7 @@ use tls::{Acceptor, Connector, Handshakes, Settings};
 use tracing::{info, warn};
 
 use crate::network::ListenerTls;
-use crate::node::{Node, StartError};
+use crate::node::{LastSuccess, Node, Phase, StartError};
 use crate::security::preflight::Secrets;
 
 /// The interval at which the node compares the content of its key stores and trust stores.
@@ -91,22 +91,29 @@ pub(crate) async fn follow(node: &Arc<Node>, certificates: &Arc<Certificates>) {
     if endpoints(node, certificates, &node.config()).is_empty() {
         return;
     }
-    let (mut published, mut known) = (node.published.clone(), node.config());
+    let known = node.config();
     reload(node, certificates, Stage::Starting).await;
-    let (node, certificates) = (Arc::downgrade(node), Arc::downgrade(certificates));
-    tokio::spawn(async move {
-        let mut due = tokio::time::Instant::now() + CHECK_INTERVAL;
-        loop {
-            let changed = tokio::time::timeout_at(due, published.changed()).await;
-            let parts = node.upgrade().zip(certificates.upgrade());
-            let Some((node, certificates)) = parts.filter(|_| !matches!(changed, Ok(Err(_)))) else { return };
-            let (config, now) = (node.config(), tokio::time::Instant::now());
-            if now >= due || !Arc::ptr_eq(&config, &known) {
-                (known, due) = (config, now + CHECK_INTERVAL);
-                renew(&node, &certificates).await;
-            }
+    let work = |success| keep_current(Arc::clone(node), Arc::clone(certificates), known, success);
+    node.scheduler.periodic("certificate-reload", Phase::Last, work);
+}
+
+async fn keep_current(
+    node: Arc<Node>,
+    certificates: Arc<Certificates>,
+    mut known: Arc<BrokerConfig>,
+    success: LastSuccess,
+) {
+    let mut published = node.published.clone();
+    let mut due = tokio::time::Instant::now() + CHECK_INTERVAL;
+    while !matches!(tokio::time::timeout_at(due, published.changed()).await, Ok(Err(_))) {
+        let config = node.config();
+        let now = tokio::time::Instant::now();
+        if now >= due || !Arc::ptr_eq(&config, &known) {
+            known = config;
+            due = now + CHECK_INTERVAL;
+            success.record_if(reload(&node, &certificates, Stage::Serving).await);
         }
-    });
+    }
 }
 
 /// Reads the stores again. An endpoint keeps its certificates if the new ones fail a check.
@@ -114,7 +121,8 @@ pub(crate) async fn renew(node: &Arc<Node>, certificates: &Arc<Certificates>) {
     reload(node, certificates, Stage::Serving).await;
 }
 
-async fn reload(node: &Arc<Node>, certificates: &Arc<Certificates>, stage: Stage) {
+/// Returns whether all endpoints have their current certificates.
+async fn reload(node: &Arc<Node>, certificates: &Arc<Certificates>, stage: Stage) -> bool {
     let (node, certificates) = (Arc::clone(node), Arc::clone(certificates));
     let renew_all = move || {
         let mut states = certificates.states.lock();
@@ -122,8 +130,9 @@ async fn reload(node: &Arc<Node>, certificates: &Arc<Certificates>, stage: Stage
         for endpoint in endpoints(&node, &certificates, &config) {
             endpoint.renew(config.values(), states.entry(endpoint.name.to_owned()).or_default(), stage);
         }
+        states.values().all(|state| state.failure.is_none())
     };
-    let _ = tasks::spawn_blocking(renew_all).await;
+    tasks::spawn_blocking(renew_all).await.unwrap_or(false)
 }
 
 /// Checks the stores that `proposed` names, without using them.

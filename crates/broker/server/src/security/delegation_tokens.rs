@@ -11,7 +11,7 @@ use protocol::{Principal, Secret};
 use quota::{Charge, Ledger};
 
 use super::client_state::Table;
-use crate::node::Node;
+use crate::node::{Node, Phase};
 
 /// Returns `delegation.token.secret.key`. Without it, tokens are disabled.
 pub(crate) fn secret_key(config: &BrokerConfig) -> Option<Secret> {
@@ -42,17 +42,25 @@ pub(crate) fn has_room(table: &Table, image: &Image, token: &NewToken) -> bool {
 }
 
 /// Removes expired tokens from the metadata while this node is the active controller. Logins check the expiry themselves.
-pub(crate) async fn remove_expired(node: Arc<Node>) {
-    let interval_ms = node.config().get(DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS);
-    while secret_key(&node.config()).is_some() {
-        tokio::time::sleep(Duration::from_millis(interval_ms.unsigned_abs())).await;
-        let now_ms = node.host.clock.now_ms();
-        while node.is_active_controller()
-            && let Ok(removed) =
-                node.commit(|context, _| controller::remove_expired_tokens(context.image, now_ms)).await
-            && removed.reply > 0
-        {
-            tracing::info!(count = removed.reply, "removed expired delegation tokens");
-        }
+pub(crate) fn start_expiry(node: &Arc<Node>) {
+    if secret_key(&node.config()).is_none() {
+        return;
     }
+    let interval = Duration::from_millis(node.config().get(DELEGATION_TOKEN_EXPIRY_CHECK_INTERVAL_MS).unsigned_abs());
+    let shared = Arc::clone(node);
+    node.scheduler.every("token-expiry", Phase::Membership, interval, move || remove_expired(Arc::clone(&shared)));
+}
+
+/// Returns whether this node has removed all of them.
+async fn remove_expired(node: Arc<Node>) -> bool {
+    let now_ms = node.host.clock.now_ms();
+    while node.is_active_controller()
+        && let Ok(removed) = node.commit(|context, _| controller::remove_expired_tokens(context.image, now_ms)).await
+    {
+        if removed.reply == 0 {
+            return true;
+        }
+        tracing::info!(count = removed.reply, "removed expired delegation tokens");
+    }
+    false
 }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::Groups;
 use crate::Broker;
 use crate::node::internal_topics::CONSUMER_OFFSETS;
-use crate::node::{Node, long_work};
+use crate::node::{LastSuccess, Node, Phase, long_work};
 use crate::partitions::tier::{Tier, backup};
 use crate::partitions::{Partition, ServedPartitions};
 
@@ -28,7 +28,8 @@ const SLICE_GROUPS: usize = 100;
 pub(crate) fn start(broker: &Broker) {
     let (node, groups) = (Arc::clone(&broker.node), Arc::clone(&broker.coordinators.groups));
     let writer = OffsetWriter { node, groups, served: Arc::clone(&broker.partitions.served), stored: BTreeMap::new() };
-    broker.node.spawn_until_stop(writer.run(Arc::clone(&broker.partitions.tier)));
+    let tier = Arc::clone(&broker.partitions.tier);
+    broker.node.scheduler.periodic("offset-backup", Phase::Broker, |success| writer.run(tier, success));
 }
 
 struct OffsetWriter {
@@ -48,7 +49,7 @@ struct Stored {
 }
 
 impl OffsetWriter {
-    async fn run(mut self, tier: Arc<Tier>) {
+    async fn run(mut self, tier: Arc<Tier>, success: LastSuccess) {
         let (node, mut published) = (Arc::clone(&self.node), self.node.published.clone());
         loop {
             let Some(folder) = backup::folder(&node, &node.published().image) else {
@@ -57,7 +58,9 @@ impl OffsetWriter {
                 continue;
             };
             let interval = Duration::from_millis(node.config().tier.backup_interval_ms);
-            match self.round(&folder, interval).await {
+            let result = self.round(&folder, interval).await;
+            success.record_if(result.is_ok());
+            match result {
                 Ok(false) => {}
                 Ok(true) => backup::delete_old(&node, &tier, &folder).await,
                 Err(error) => tier.report(&node, &folder, &error.into()),

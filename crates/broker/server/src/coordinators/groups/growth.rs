@@ -17,6 +17,7 @@ use storage::ReadLimit;
 
 use crate::Broker;
 use crate::coordinators::share::window::Window;
+use crate::node::Phase;
 use crate::partitions::Partition;
 
 const PAUSE: Duration = Duration::from_millis(500);
@@ -32,7 +33,7 @@ type LogEnds = BTreeMap<(Uuid, i32, i32), i64>;
 /// Starts the task, which runs until the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
     let shared = Arc::clone(broker);
-    broker.node.spawn_until_stop(async move { run(&shared).await });
+    broker.node.scheduler.spawn("partition-growth", Phase::Broker, async move { run(&shared).await });
 }
 
 async fn run(broker: &Broker) {

@@ -7,11 +7,12 @@ use coordinator::Notice;
 use diagnostics::GroupIdCollision;
 
 use crate::Broker;
+use crate::node::Phase;
 
 /// Starts the task that receives the notices.
 pub(crate) fn start(broker: &Arc<Broker>) {
     let shared = Arc::clone(broker);
-    broker.node.spawn_until_stop(async move {
+    broker.node.scheduler.spawn("group-notices", Phase::Broker, async move {
         loop {
             shared.coordinators.groups.messages().await.into_iter().for_each(|(_, notice)| report(&shared, notice));
         }

@@ -12,6 +12,7 @@ use protocol::{EncodeError, ErrorCode, Uuid};
 
 use crate::Broker;
 use crate::coordinators::shell::{CoordinatorState, TopicCoordinators};
+use crate::node::Phase;
 use crate::node::internal_topics::SHARE_GROUP_STATE;
 
 /// The coordinators of all partitions of `__share_group_state` that this broker leads.
@@ -90,15 +91,12 @@ impl CoordinatorState for ShareCoordinatorState {
 
 /// Starts the task that deletes the records which the coordinators no longer need.
 pub(crate) fn start(broker: &Arc<Broker>) {
-    let (broker, mut stopping) = (Arc::clone(broker), broker.node.stopping.clone());
-    tokio::spawn(async move {
+    let shared = Arc::clone(broker);
+    broker.node.scheduler.spawn("share-state-pruning", Phase::Broker, async move {
         loop {
-            let messages = tokio::select! {
-                biased;
-                _ = stopping.wait_for(|stopping| *stopping) => return,
-                messages = broker.coordinators.share_states.messages() => messages,
-            };
-            messages.into_iter().for_each(|(sender, message)| prune(&broker, sender.partition, message));
+            for (sender, message) in shared.coordinators.share_states.messages().await {
+                prune(&shared, sender.partition, message);
+            }
         }
     });
 }

@@ -15,11 +15,16 @@ use super::marker_queue::{Attempt, MarkerBatch, MarkerQueue};
 use super::markers::write_marker;
 use crate::Broker;
 use crate::coordinators::shell::Sender;
+use crate::node::Phase;
 
 /// Starts the task, which ends when the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
     let shared = Arc::clone(broker);
-    broker.node.spawn_until_stop(async move { Delivery::new(&shared).run().await });
+    broker.node.scheduler.spawn(
+        "transaction-markers",
+        Phase::Broker,
+        async move { Delivery::new(&shared).run().await },
+    );
 }
 
 struct Delivery<'a> {

@@ -11,11 +11,11 @@ use futures::future::join_all;
 use host::threads::Mutex;
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
-use tokio::time::timeout;
 
 use super::describe::describe_transactions;
 use super::list::list_transactions;
 use crate::Broker;
+use crate::node::Phase;
 use crate::node::internal_topics::TRANSACTION_STATE;
 use crate::partitions::Partition;
 use crate::security::access::Access;
@@ -90,30 +90,24 @@ impl HangingTransactions {
 /// Checks periodically until the broker stops.
 pub(super) fn start(broker: &Arc<Broker>) {
     let interval = Duration::from_millis(broker.node.config().transactions.timeout_check_interval_ms.unsigned_abs());
-    let (broker, mut stopping) = (Arc::downgrade(broker), broker.node.stopping.clone());
-    tokio::spawn(async move {
-        while timeout(interval.max(INTERVAL_MIN), stopping.wait_for(|stopping| *stopping)).await.is_err()
-            && let Some(broker) = broker.upgrade()
-        {
-            check(&broker).await;
-        }
-    });
+    let shared = Arc::clone(broker);
+    let round = move || check(Arc::clone(&shared));
+    broker.node.scheduler.every("hanging-transaction-check", Phase::Broker, interval.max(INTERVAL_MIN), round);
 }
 
-async fn check(broker: &Broker) {
-    let mut open = open_transactions(broker);
+/// Returns whether the coordinators have answered all questions.
+async fn check(broker: Arc<Broker>) -> bool {
+    let mut open = open_transactions(&broker);
     let (suspects, mut coordinated) = (broker.coordinators.hanging_transactions.suspects(&open), None);
     if !suspects.is_empty() {
-        coordinated = ask_coordinators(broker, &suspects).await;
+        coordinated = ask_coordinators(&broker, &suspects).await;
         // The coordinators do not know a transaction that has ended in the meantime.
-        open = open_transactions(broker);
+        open = open_transactions(&broker);
     }
-    broker
-        .coordinators
-        .hanging_transactions
-        .note(open, coordinated.as_ref())
-        .iter()
-        .for_each(|hanging| warn(broker, hanging));
+    for hanging in broker.coordinators.hanging_transactions.note(open, coordinated.as_ref()) {
+        warn(&broker, &hanging);
+    }
+    suspects.is_empty() || coordinated.is_some()
 }
 
 fn open_transactions(broker: &Broker) -> Vec<OpenTransaction> {

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::http::{Endpoint, Url};
-use config::{BrokerConfig, TracesEndpoint};
+use config::TracesEndpoint;
 use host::{Host, Random};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 pub(crate) use otlp::RequestSpan;
 
 use crate::meters::LogLimiter;
+use crate::node::{Node, Phase};
 
 /// The limit for spans that wait to be sent.
 const WAITING_MAX: usize = 4_096;
@@ -42,18 +43,19 @@ struct Counts {
 
 impl Tracer {
     /// Starts the exporter, if a collector is configured. Must be called within a tokio runtime.
-    pub(crate) fn start(config: &BrokerConfig, host: &Host) -> Option<Tracer> {
+    pub(crate) fn start(node: &Node) -> Option<Tracer> {
+        let config = node.config();
         let endpoint = config.monitoring.traces_endpoint.clone()?;
         let (sender, spans) = channel(WAITING_MAX);
         let counts = Arc::new(Counts::default());
         let exporter = Exporter {
             endpoint,
             node_id: config.node.id,
-            host: host.clone(),
+            host: node.host.clone(),
             counts: Arc::clone(&counts),
             limiter: LogLimiter::default(),
         };
-        tokio::spawn(exporter.run(spans));
+        node.scheduler.spawn("trace-export", Phase::Last, exporter.run(spans));
         Some(Tracer { sender, ratio: config.monitoring.traces_ratio, counts })
     }
 

@@ -12,13 +12,14 @@ use prometheus_client::registry::Registry;
 pub(super) type Labels = Vec<(&'static str, String)>;
 
 /// The labels whose values no client can choose. Any other label counts as a name, so a new label cannot reveal one.
-const PUBLIC_LABELS: [&str; 17] = [
+const PUBLIC_LABELS: [&str; 18] = [
     "ackType",
     "budget",
     "cause",
     "delayedOperation",
     "error",
     "fate",
+    "job_name",
     "listener",
     "logDirectory",
     "protocol",

@@ -10,6 +10,7 @@ mod directories;
 mod family;
 mod faults;
 mod groups;
+mod jobs;
 mod partitions;
 mod quotas;
 mod remote_ends;
@@ -94,6 +95,7 @@ fn of_serving(
     families.extend(cluster::of_cluster(broker));
     families.extend(cluster::of_quorum(broker));
     families.extend(directories::of_directories(&serving.log_dirs));
+    families.push(jobs::of_scheduler(&broker.node.scheduler));
     families.extend(faults::of_node(broker));
     families.extend(dead_letters::of_groups(broker));
     families.extend(groups::of_groups(broker, groups, ends, next_records, now_ms));

@@ -17,8 +17,8 @@ mod reading;
 mod round;
 mod schedule;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use authorizer::{Operation, ResourceType};
@@ -35,6 +35,7 @@ pub(crate) use round::{answer_positions, answer_reading};
 
 use crate::Broker;
 use crate::monitoring::inspection::{Inspector, Permissions};
+use crate::node::Phase;
 use crate::node::long_work::run_blocking;
 use crate::security::access::Access;
 use round::Rounds;
@@ -128,17 +129,17 @@ pub(crate) fn start(broker: &Arc<Broker>) {
     if broker.monitoring.sampler.has_started.swap(true, Ordering::AcqRel) {
         return;
     }
-    broker.node.spawn_until_stop(run(Arc::clone(&broker.monitoring.sampler), Arc::downgrade(broker)));
+    broker.node.scheduler.spawn("sampling", Phase::Broker, run(Arc::clone(broker)));
 }
 
 /// Takes no sample at the start, because the first page demands it.
-async fn run(sampler: Arc<Sampler>, broker: Weak<Broker>) {
+async fn run(broker: Arc<Broker>) {
+    let sampler = &broker.monitoring.sampler;
     let (mut rounds, mut started, mut demands) = (Rounds::default(), Instant::now(), 0);
     loop {
         sampler.until_due(started, demands).await;
         started = Instant::now();
         demands = sampler.demands.load(Ordering::Acquire);
-        let Some(broker) = broker.upgrade() else { return };
         let (sample, cost) = rounds.next(&broker).await;
         let before = sampler.newest.send_replace(Some(Taken { sample, started, demands, cost }));
         by_size(cost.entries, || drop(before));

@@ -1,22 +1,24 @@
 //! Copies the producers that a log [has lost](storage::Log::lacks_history) from another replica.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
 use storage::ProducerEntry;
 
 use super::{LocalReplica, Replicas};
-use crate::node::Node;
+use crate::node::{LastSuccess, Node};
 use crate::partitions::scrub::peer_reads;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(node: &Node, replicas: &Replicas) {
+pub(super) async fn run(node: Arc<Node>, replicas: Arc<Replicas>, success: LastSuccess) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let mut lacking = replicas.all();
         lacking.retain(|replica| replica.log().lacks_history());
-        join_all(lacking.iter().map(|replica| restore(node, replica))).await;
+        join_all(lacking.iter().map(|replica| restore(&node, replica))).await;
+        success.record_if(lacking.iter().all(|replica| !replica.log().lacks_history()));
     }
 }
 

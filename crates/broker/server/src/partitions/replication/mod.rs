@@ -41,14 +41,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join3, join4};
+use futures::future::join4;
 use host::Clock;
 use host::threads::{Mutex, RwLock};
 use metadata::{Image, Index};
 use protocol::Uuid;
 use replica::{LeaderMove, Quota};
 use storage::{LeadershipError, Log, LogDir};
-use tokio::task::JoinSet;
 
 use self::faults::Faults;
 use self::fetcher::{FetcherId, FetcherInbox};
@@ -58,8 +57,8 @@ use self::proposals::Proposal;
 pub(crate) use self::truncations::complete as complete_truncation;
 use self::witness::Witness;
 use crate::log_dirs::directories::{Directories, OpenDirectory};
-use crate::node::Node;
 use crate::node::inbox::Inbox;
+use crate::node::{LastSuccess, Node, Phase};
 
 /// The longest interval between two checks for lagging followers.
 const TICK_MAX: Duration = Duration::from_secs(1);
@@ -211,36 +210,50 @@ impl Replicas {
 /// Runs the tasks of the replication until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, replicas: &Arc<Replicas>, directories: &Arc<Directories>) {
     node.config().replication.selector.warning().inspect(|warning| tracing::warn!("{warning}"));
-    let (node, replicas, directories) = (Arc::clone(node), Arc::clone(replicas), Arc::clone(directories));
-    let mut stopping = node.stopping.clone();
-    tokio::spawn(async move {
-        let requests = join4(
-            start_fetchers(&node, &replicas),
-            proposals::run(&node, &replicas),
-            withdrawals::run(&node, &replicas),
-            leader_moves::run(&node, &replicas),
-        );
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-            () = history::run(&node, &replicas) => {}
-            _ = join3(requests, tick(&node, &replicas, &directories), store_high_watermarks(&node, &replicas, &directories)) => {}
-        }
-        replicas.all().iter().for_each(|replica| replica.retire());
+    let jobs = &node.scheduler;
+    jobs.spawn("replication", Phase::Broker, serve_inboxes(Arc::clone(node), Arc::clone(replicas)));
+    jobs.periodic("producer-restore", Phase::Broker, |success| {
+        history::run(Arc::clone(node), Arc::clone(replicas), success)
     });
+    jobs.periodic("replica-check", Phase::Broker, |success| {
+        tick(Arc::clone(node), Arc::clone(replicas), Arc::clone(directories), success)
+    });
+    jobs.periodic("high-watermark-checkpoint", Phase::Broker, |success| {
+        store_high_watermarks(Arc::clone(node), Arc::clone(replicas), Arc::clone(directories), success)
+    });
+    jobs.spawn("replica-retirement", Phase::Last, retire_at_stop(Arc::clone(node), Arc::clone(replicas)));
+}
+
+async fn serve_inboxes(node: Arc<Node>, replicas: Arc<Replicas>) {
+    join4(
+        start_fetchers(&node, &replicas),
+        proposals::run(&node, &replicas),
+        withdrawals::run(&node, &replicas),
+        leader_moves::run(&node, &replicas),
+    )
+    .await;
+}
+
+/// Ends the requests that wait for replicas. It is a job, so that the shutdown never waits for the lock of a replica.
+async fn retire_at_stop(node: Arc<Node>, replicas: Arc<Replicas>) {
+    let _ = node.stopping.clone().wait_for(|stopping| *stopping).await;
+    for replica in replicas.all() {
+        replica.retire();
+    }
 }
 
 async fn start_fetchers(node: &Arc<Node>, replicas: &Arc<Replicas>) {
-    let (mut tasks, new_fetchers) = (JoinSet::new(), &replicas.shared.new_fetchers);
+    let new_fetchers = &replicas.shared.new_fetchers;
     loop {
         new_fetchers.filled().await;
         for (id, inbox) in new_fetchers.take() {
-            tasks.spawn(fetcher::run(Arc::clone(node), Arc::clone(replicas), id, inbox));
+            let fetcher = fetcher::run(Arc::clone(node), Arc::clone(replicas), id, inbox);
+            node.scheduler.spawn("replica-fetcher", Phase::Broker, fetcher);
         }
     }
 }
 
-async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
+async fn tick(node: Arc<Node>, replicas: Arc<Replicas>, directories: Arc<Directories>, success: LastSuccess) {
     let interval = (node.config().replication.lag_time_max / 2).clamp(INTERVAL_MIN, TICK_MAX);
     let (mut earlier, mut outage) = (BTreeMap::new(), None);
     loop {
@@ -258,25 +271,34 @@ async fn tick(node: &Node, replicas: &Replicas, directories: &Directories) {
         let can_renew_epochs = controller::can_renew_epochs(&node.quorum.image().image);
         all.iter().for_each(|replica| replica.log().set_unflushed_fetchable(can_renew_epochs));
         all.iter().for_each(|replica| replica.tick(&write_ms));
-        if std::mem::replace(&mut outage, witness::outage(node, &all)) != outage {
+        if std::mem::replace(&mut outage, witness::outage(&node, &all)) != outage {
             outage.iter().for_each(|outage| tracing::warn!("{outage}"));
         }
-        replicas.faults.update(node.id, &all, directories, node.host.clock.uptime_ms());
+        replicas.faults.update(node.id, &all, &directories, node.host.clock.uptime_ms());
+        success.record();
     }
 }
 
 /// After a crash, consumers can read up to the stored high watermark even while the partition has too few in-sync replicas.
-async fn store_high_watermarks(node: &Node, replicas: &Replicas, directories: &Directories) {
+async fn store_high_watermarks(
+    node: Arc<Node>,
+    replicas: Arc<Replicas>,
+    directories: Arc<Directories>,
+    success: LastSuccess,
+) {
     loop {
         tokio::time::sleep(node.config().replication.high_watermark_checkpoint_interval.max(INTERVAL_MIN)).await;
         if replicas.by_id.read().is_empty() {
+            success.record();
             continue;
         }
         let dirs: Vec<_> = directories.online().map(|opened| Arc::clone(&opened.dir)).collect();
+        let mut are_stored = true;
         for dir in dirs {
             // An older checkpoint is valid too, and the directory reports a failed disk itself.
-            let _ = tasks::spawn_blocking(move || dir.store_high_watermarks()).await;
+            are_stored &= matches!(tasks::spawn_blocking(move || dir.store_high_watermarks()).await, Ok(Ok(())));
         }
+        success.record_if(are_stored);
     }
 }
 

@@ -17,7 +17,7 @@ use storage::{AppendError, Log, StorageError};
 
 use super::LocalReplica;
 use crate::log_dirs::directories::OpenDirectory;
-use crate::node::Node;
+use crate::node::{Node, Phase};
 use crate::partitions::scrub::peer_reads;
 
 /// The delay before a failed truncation is repeated.
@@ -51,9 +51,10 @@ pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
 pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
     let (copies, others): (Truncations, _) =
         truncations.into_iter().partition(|(_, it)| it.kind == TruncationKind::NewCopy);
-    tokio::spawn(run(Arc::clone(node), leader, others));
+    node.scheduler.spawn("truncation", Phase::Broker, run(Arc::clone(node), leader, others));
     for (replica, truncation) in copies {
-        tokio::spawn(start_new_copy(Arc::clone(node), leader, replica, truncation));
+        let copy = start_new_copy(Arc::clone(node), leader, replica, truncation);
+        node.scheduler.spawn("truncation", Phase::Broker, copy);
     }
 }
 

@@ -24,7 +24,7 @@ use storage::{AcceptedLoss, Log};
 use super::replication::PartitionId;
 use super::{Partitions, ServedPartitions};
 use crate::log_dirs::directories::Directories;
-use crate::node::Node;
+use crate::node::{Node, Phase};
 
 /// The interval in which the tasks look for work.
 const POLL: Duration = Duration::from_millis(500);
@@ -133,7 +133,9 @@ pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, directories: &Dir
     let (served, scrub) = (Arc::clone(&partitions.served), Arc::clone(&partitions.scrub));
     let scrubber = Scrubber { node: Arc::clone(node), served, scrub };
     for opened in directories.online() {
-        node.spawn_until_stop(scrubber.clone().check_directory(Arc::clone(&opened.dir)));
+        let name = format!("scrub:{}", opened.dir.path().display());
+        let work = |success| scrubber.clone().check_directory(Arc::clone(&opened.dir), success);
+        node.scheduler.periodic(&name, Phase::Broker, work);
     }
-    node.spawn_until_stop(scrubber.repair_replicas());
+    node.scheduler.spawn("repair", Phase::Broker, scrubber.repair_replicas());
 }

@@ -9,6 +9,7 @@ use tasks::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{POLL, Scrubber, id_of};
+use crate::node::LastSuccess;
 use crate::partitions::replication::PartitionId;
 
 /// The rate of the checks for which nobody waits.
@@ -20,11 +21,11 @@ const HOUR: Duration = Duration::from_secs(3_600);
 const PERIOD_HOURS: u64 = 30 * 24;
 
 impl Scrubber {
-    pub(super) async fn check_directory(self, dir: Arc<LogDir>) {
-        join3(self.check_monthly(&dir), self.check_suspects(&dir), self.check_requested(&dir)).await;
+    pub(super) async fn check_directory(self, dir: Arc<LogDir>, success: LastSuccess) {
+        join3(self.check_monthly(&dir, success), self.check_suspects(&dir), self.check_requested(&dir)).await;
     }
 
-    async fn check_monthly(&self, dir: &LogDir) {
+    async fn check_monthly(&self, dir: &LogDir, success: LastSuccess) {
         let (mut due, first_hour) = (Instant::now(), self.node.host.clock.now_ms().unsigned_abs() / 3_600_000);
         for hour in first_hour.. {
             due += HOUR;
@@ -34,6 +35,7 @@ impl Scrubber {
                 let due = Scan::all(&log).into_iter().filter(is_due).collect();
                 self.check(&log, due, BACKGROUND_BYTES_PER_SECOND, drop).await;
             }
+            success.record_if(dir.failure().is_none());
         }
     }
 

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
 
 use super::{Tier, TierError};
-use crate::node::{Node, long_work};
+use crate::node::{LastSuccess, Node, long_work};
 
 /// Many changes in a row share a backup.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ pub(crate) fn folder(node: &Node, image: &Image) -> Option<Folder> {
 }
 
 /// Runs until the node stops. Without tiered topics, it has no timer.
-pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
+pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>, success: LastSuccess) {
     let has_work = |image: &Image| folder(&node, image).is_some() && image.cluster.tier_caretaker() == Some(node.id);
     let (mut published, mut stored, mut compared_at) = (node.published.clone(), None::<Image>, Instant::now());
     while let Ok(seen) = published.wait_for(|committed| has_work(&committed.image)).await {
@@ -65,6 +65,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
         {
             stored = store_metadata(&node, &tier).await.ok().map(|()| seen.image.clone());
         }
+        success.record_if(stored.is_some());
         sleep(PAUSE.min(interval)).await;
         // Another caretaker can replace or delete the backups.
         stored = stored.filter(|_| has_work(&node.published().image));

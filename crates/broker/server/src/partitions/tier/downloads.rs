@@ -17,7 +17,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{sleep, timeout};
 
 use super::{Quota, Tier, TierError};
-use crate::node::Node;
+use crate::node::{Node, Phase};
 
 /// The concurrent requests to the store for each cache.
 const REQUESTS_MAX: usize = 32;
@@ -120,7 +120,7 @@ impl<K: Ord + Clone + Send + 'static, V: Send + Sync + 'static> SharedCache<K, V
             return;
         }
         let (cache, clock) = (Arc::clone(self), Arc::clone(&node.host.clock));
-        node.spawn_until_stop(async move {
+        node.scheduler.spawn("tier-cache-expiry", Phase::Broker, async move {
             loop {
                 sleep(EXPIRY_CHECK).await;
                 let mut entries = cache.entries.lock();
@@ -148,7 +148,7 @@ impl<M: Message + Send + Sync + 'static> SharedCache<String, M> {
         entries.begin(key.clone(), download.clone(), 0);
         self.expire_later(node);
         let (cache, clock, bytes_max) = (Arc::clone(self), Arc::clone(&node.host.clock), node.memory.tier_bytes / 4);
-        node.spawn_until_stop(async move {
+        node.scheduler.spawn("tier-download", Phase::Broker, async move {
             let _request = cache.requests.acquire().await;
             let file = store.get(&key).await;
             let bytes = file.as_ref().map_or(0, Bytes::len) * DECODED_FACTOR;
@@ -253,7 +253,7 @@ impl Downloads {
         entries.begin(key.clone(), download.clone(), bytes);
         self.chunks.expire_later(node);
         let (cache, shared) = (Arc::clone(&self.chunks), Arc::clone(node));
-        node.spawn_until_stop(async move {
+        node.scheduler.spawn("tier-download", Phase::Broker, async move {
             let _request = cache.requests.acquire().await;
             let result = source.download(&shared).await;
             match result {

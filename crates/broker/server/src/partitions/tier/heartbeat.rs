@@ -13,17 +13,17 @@ use quorum::CommittedImage;
 use store::StoreError;
 use tokio::time::timeout;
 
-use crate::node::Node;
 use crate::node::tier_store::TierStore;
+use crate::node::{LastSuccess, Node};
 
 const IDENTITY: &str = "A cluster of Yeoul recognizes its store by the name of this file. Do not delete it.\n";
 
 /// Runs until the node stops. Without the feature, it has no timer.
-pub(super) async fn run(node: Arc<Node>) {
+pub(super) async fn run(node: Arc<Node>, success: LastSuccess) {
     let mut published = node.published.clone();
     while let Ok(Some(store_id)) = published.wait_for(|it| id_of(it).is_some()).await.map(|it| id_of(&it)) {
         let Ok(store) = node.tier_store() else { return };
-        let mut task = Heartbeats { node: &node, store, store_id, watch: new_watch(&node) };
+        let mut task = Heartbeats { node: &node, store, store_id, watch: new_watch(&node), success: &success };
         task.follow().await;
         let _ = node.tier_store.rounds.send_replace(Ok(()));
         if let Err(error) = task.release().await {
@@ -59,6 +59,7 @@ struct Heartbeats<'a> {
     store: TierStore,
     store_id: Uuid,
     watch: Watch,
+    success: &'a LastSuccess,
 }
 
 impl Heartbeats<'_> {
@@ -94,7 +95,7 @@ impl Heartbeats<'_> {
         }
         let found = self.store.heartbeat(self.store_id).await?;
         match self.watch.note_read(&found, &registered, self.node.host.clock.uptime_ms()) {
-            Action::Wait => {}
+            Action::Wait => self.success.record_if(owner::permits(&found, self.node.tier_store.incarnation_id)),
             Action::Bar => self.record(true).await,
             // A broker that the heartbeat omits would take its own cluster for a copy.
             _ if self.node.catch_up().await.is_err() => {}
@@ -148,6 +149,7 @@ impl Heartbeats<'_> {
             .put(&heartbeat_key(&self.node.cluster_id, self.store_id), ::tier::seal(&heartbeat))
             .await?;
         self.watch.note_write(heartbeat, self.node.host.clock.uptime_ms());
+        self.success.record();
         Ok(())
     }
 

@@ -22,7 +22,7 @@ use tokio::time::sleep;
 use super::status::Progress;
 use super::upload::Copier;
 use super::{Quota, Tier, TierError};
-use crate::node::{Node, topic_settings};
+use crate::node::{Node, Phase, topic_settings};
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partition, Partitions, ServedPartitions};
 
@@ -93,10 +93,12 @@ pub(super) struct Leader {
 
 /// Starts the heartbeat, the backups, the erasures and the search for leaderships. They run until the broker stops.
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions) {
-    node.spawn_until_stop(super::heartbeat::run(Arc::clone(node)));
-    node.spawn_until_stop(super::backup::run(Arc::clone(node), Arc::clone(&partitions.tier)));
-    node.spawn_until_stop(super::erasures::run(Arc::clone(node), Arc::clone(&partitions.tier)));
-    node.spawn_until_stop(follow_terms(Arc::clone(node), Arc::clone(&partitions.tier), Arc::clone(&partitions.served)));
+    let jobs = &node.scheduler;
+    let tier = || Arc::clone(&partitions.tier);
+    jobs.periodic("tier-heartbeat", Phase::Broker, |success| super::heartbeat::run(Arc::clone(node), success));
+    jobs.periodic("metadata-backup", Phase::Broker, |success| super::backup::run(Arc::clone(node), tier(), success));
+    jobs.spawn("tier-erasure", Phase::Broker, super::erasures::run(Arc::clone(node), tier()));
+    jobs.spawn("tier-terms", Phase::Broker, follow_terms(Arc::clone(node), tier(), Arc::clone(&partitions.served)));
 }
 
 async fn follow_terms(node: Arc<Node>, tier: Arc<Tier>, served: Arc<ServedPartitions>) {
@@ -140,7 +142,7 @@ impl Leader {
         let (tier, served, (running, ended)) = (Arc::clone(tier), Arc::clone(served), oneshot::channel());
         let has_work = Arc::clone(&progress.lock().has_work);
         let leader = Leader { node: Arc::clone(node), tier, served, term, folder, progress, has_work };
-        node.spawn_until_stop(async move {
+        node.scheduler.spawn("tier-leader", Phase::Broker, async move {
             tokio::select! {
                 biased;
                 _ = ended => {}

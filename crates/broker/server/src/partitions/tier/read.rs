@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use super::downloads::{Chunk, ChunkSource};
 use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
-use crate::node::Node;
+use crate::node::{Node, Phase};
 use crate::partitions::{Partition, PartitionRead};
 
 /// The limit for the offsets that wait for a chunk. Further readers get empty responses, and try again.
@@ -157,7 +157,7 @@ impl TierReader<'_> {
         awaited.insert(key.clone(), Arc::clone(&wait));
         let abandoned = Arc::clone(&wait).abandoned();
         let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
-        self.node.spawn_until_stop(async move {
+        self.node.scheduler.spawn("tier-read", Phase::Broker, async move {
             let reader = TierReader { node: &node, tier: &tier };
             let loaded = tokio::select! {
                 biased;
@@ -213,7 +213,7 @@ impl TierReader<'_> {
         let permit = Arc::clone(&self.tier.prefetches.0).try_acquire_owned();
         let Some(permit) = permit.ok().filter(|_| offset < partition.log.local_log_start_offset()) else { return };
         let (node, tier, partition) = (Arc::clone(self.node), Arc::clone(self.tier), Arc::clone(partition));
-        self.node.spawn_until_stop(async move {
+        self.node.scheduler.spawn("tier-read", Phase::Broker, async move {
             let sources = TierReader { node: &node, tier: &tier }.locate(&partition, offset, count).await;
             let _ = sources.into_iter().flatten().all(|source| tier.downloads.prefetch(&node, source));
             drop(permit);

@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 
 use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
-use crate::node::Node;
 use crate::node::inbox::Inbox;
+use crate::node::{Node, Phase};
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partitions, Tiered};
 
@@ -78,7 +78,7 @@ struct Loader {
 pub(crate) fn start(node: &Arc<Node>, partitions: &Partitions, wake: Box<dyn Fn() + Send + Sync>) {
     let loader = Loader { node: Arc::clone(node), tier: Arc::clone(&partitions.tier), wake };
     let replicas = Arc::clone(&partitions.replicas);
-    node.spawn_until_stop(async move {
+    node.scheduler.spawn("tier-start", Phase::Broker, async move {
         let Loads { ends, manifests, .. } = &loader.tier.loads;
         join3(loader.serve(ends), loader.serve(manifests), loader.repeat_checks(replicas.below_tier())).await;
     });

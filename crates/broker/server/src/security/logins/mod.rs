@@ -18,7 +18,7 @@ use protocol::{Principal, Secret};
 use sasl::server::{Credentials, KeySet, Login, Rules, ScramKeys, derived_salt};
 
 use crate::meters::LogLimiter;
-use crate::node::{Node, long_work};
+use crate::node::{Node, Phase, Scheduler, long_work};
 use crate::security::delegation_tokens;
 pub(crate) use settings::errors;
 use signing_keys::SigningKeys;
@@ -58,13 +58,17 @@ pub(crate) struct SaslListener {
 
 impl Logins {
     /// Reads the settings, and starts to follow the keys of OAuth providers. The error names the setting to change.
-    pub(crate) fn start(config: &BrokerConfig) -> Result<Logins, ConfigError> {
+    pub(crate) fn start(config: &BrokerConfig, scheduler: &Arc<Scheduler>) -> Result<Logins, ConfigError> {
         let values = config.values();
         let read = |listener: &config::Listener| match listener.protocol {
             SecurityProtocol::Plaintext | SecurityProtocol::Ssl => Ok(None),
             SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {
                 let (rules, provider) = settings::read(values, &listener.name)?;
-                let signing_keys = provider.map(SigningKeys::follow).transpose()?;
+                let signing_keys = provider.map(SigningKeys::new).transpose()?;
+                if let Some(keys) = &signing_keys {
+                    let name = format!("oauth-keys:{}", listener.name);
+                    scheduler.periodic(&name, Phase::Last, |success| Arc::clone(keys).refresh(success));
+                }
                 Ok(Some(SaslListener { name: listener.name.clone(), rules, signing_keys, counts: Default::default() }))
             }
         };

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -13,6 +13,7 @@ use sasl::server::KeySet;
 use tokio::time::Instant;
 
 use crate::meters::LogLimiter;
+use crate::node::LastSuccess;
 
 /// The interval at which the broker reads a JWKS file. Kafka notices a changed file at the next login.
 const FILE_REFRESH: Duration = Duration::from_secs(1);
@@ -91,8 +92,8 @@ struct Demand {
 }
 
 impl SigningKeys {
-    /// Reads a file at once, and fetches other keys in the background: an unavailable provider must not prevent the start.
-    pub(super) fn follow(mut provider: Provider) -> Result<Arc<SigningKeys>, ConfigError> {
+    /// Reads a file at once. Only `refresh` fetches other keys: an unavailable provider must not prevent the start.
+    pub(super) fn new(mut provider: Provider) -> Result<Arc<SigningKeys>, ConfigError> {
         let mut keys = KeySet::default();
         if let Location::File(path) = &provider.location {
             let fail = |why| format!("cannot read {} of `sasl.oauthbearer.jwks.endpoint.url`: {why}", path.display());
@@ -100,9 +101,7 @@ impl SigningKeys {
             (provider.refresh, provider.backoff_max) = (provider.refresh.min(FILE_REFRESH), provider.backoff);
         }
         let (keys, demand) = (ArcSwap::from_pointee(keys), Demand { at: Instant::now(), pause: Duration::ZERO });
-        let followed = Arc::new(SigningKeys { provider, keys, demand: demand.into(), log: LogLimiter::each_minute() });
-        tokio::spawn(refresh(Arc::downgrade(&followed)));
-        Ok(followed)
+        Ok(Arc::new(SigningKeys { provider, keys, demand: demand.into(), log: LogLimiter::each_minute() }))
     }
 
     pub(super) fn current(&self) -> Arc<KeySet> {
@@ -141,17 +140,17 @@ impl SigningKeys {
         }
         loaded.map(|keys| self.keys.store(Arc::new(keys))).is_ok()
     }
-}
 
-/// Loads the keys regularly until the broker drops them.
-async fn refresh(followed: Weak<SigningKeys>) {
-    let mut retry = Duration::ZERO;
-    while let Some(keys) = followed.upgrade() {
-        let turn = keys.demand.lock().await;
-        retry = if keys.load().await { Duration::ZERO } else { keys.provider.longer(retry) };
-        let pause = if retry.is_zero() { keys.provider.refresh } else { retry };
-        drop(turn);
-        drop(keys);
-        tokio::time::sleep(pause).await;
+    /// Loads the keys regularly.
+    pub(super) async fn refresh(self: Arc<Self>, success: LastSuccess) {
+        let mut retry = Duration::ZERO;
+        loop {
+            let turn = self.demand.lock().await;
+            let is_loaded = self.load().await;
+            drop(turn);
+            success.record_if(is_loaded && !self.current().is_empty());
+            retry = if is_loaded { Duration::ZERO } else { self.provider.longer(retry) };
+            tokio::time::sleep(if retry.is_zero() { self.provider.refresh } else { retry }).await;
+        }
     }
 }
