@@ -31,7 +31,7 @@ use crate::log_dirs::directories::{Directories, LogLocation, MissingRecords, Ope
 use crate::log_dirs::log_settings;
 use crate::membership::{Incarnation, Membership, assignments, stored_epoch};
 use crate::node::internal_topics::METADATA;
-use crate::node::{Node, overrides_in, topic_settings};
+use crate::node::{Node, Retry, overrides_in, topic_settings};
 use crate::partitions::erasures::Erasures;
 use crate::partitions::replication::{LocalReplica, Replicas, Role, complete_truncation};
 use crate::partitions::tier::start::{Starts, TieredLog};
@@ -40,7 +40,7 @@ use crate::partitions::{Partition, Partitions, ServedPartitions, Tiered, in_sync
 use crate::security::quotas::Quotas;
 
 /// The delay before an unusable log is tried again.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 
 /// An event for the publisher.
 pub(crate) enum Update {
@@ -198,7 +198,7 @@ impl Publisher {
         }
         // Frequent updates must not postpone the retry.
         let now = self.clock.monotonic();
-        let wait = retry_at.get_or_insert(now + RETRY).saturating_sub(now);
+        let wait = retry_at.get_or_insert(now + RETRY.pause()).saturating_sub(now);
         match if wait.is_zero() { Err(RecvTimeoutError::Timeout) } else { updates.recv_timeout(wait) } {
             Ok(update) => Some(Some(update)),
             Err(RecvTimeoutError::Timeout) => {

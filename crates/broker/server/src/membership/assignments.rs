@@ -10,10 +10,10 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::Membership;
 use crate::log_dirs::directories::Directories;
-use crate::node::Node;
+use crate::node::{Node, Retry};
 
 /// The delay before a failed report is retried.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 /// Apache Kafka's controller accepts no more assignments in a request.
 const ASSIGNMENTS_MAX: usize = 2250;
 
@@ -23,14 +23,17 @@ type Unreported = BTreeMap<(Uuid, i32), Assignment>;
 /// Reports assignments until the broker stops.
 pub(crate) async fn run(node: Arc<Node>, mut assigned: UnboundedReceiver<Assignment>) {
     let mut unreported = Unreported::new();
+    let mut retry = RETRY;
     loop {
         while unreported.is_empty() || !assigned.is_empty() {
             let Some(new) = assigned.recv().await else { return };
             unreported.insert((new.topic_id, new.partition), new);
         }
         if let Err(error) = report_some(&node, &mut unreported).await {
-            tracing::warn!(error, "cannot report the log directories to the controller; retrying");
-            tokio::time::sleep(RETRY).await;
+            if retry.should_warn() {
+                tracing::warn!(error, "cannot report the log directories to the controller; retrying");
+            }
+            retry.wait().await;
         }
     }
 }

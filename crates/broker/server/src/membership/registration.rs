@@ -13,10 +13,10 @@ use storage::StorageError;
 
 use super::{Incarnation, stored_epoch};
 use crate::log_dirs::directories::Directories;
-use crate::node::Node;
+use crate::node::{Node, Retry};
 
 /// The pause after a failed registration of the controller.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 
 /// Builds a broker's registration. `advertised` contains the advertised listeners with the bound ports.
 pub(crate) fn of_broker(
@@ -110,6 +110,6 @@ pub(crate) async fn register_controller(node: Arc<Node>, incarnation: Incarnatio
             ErrorCode::None => return,
             error => tracing::debug!(error = error.name(), "cannot register this controller; retrying"),
         }
-        tokio::time::sleep(RETRY).await;
+        RETRY.wait().await;
     }
 }

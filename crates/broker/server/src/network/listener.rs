@@ -22,9 +22,10 @@ use super::gate::Gate;
 use super::limits::Limits;
 use super::pool::Pool;
 use super::service::{Identity, Peer, Refusal, Service};
+use crate::node::Retry;
 
 /// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY: Retry = Retry::after(Duration::from_millis(50));
 /// The limit for connections of a listener that wait for their close. Further connections above a quota close at once.
 const DELAYED_CLOSES_MAX: usize = 128;
 
@@ -264,7 +265,7 @@ impl<S: Service> Spawner<S> {
                 Some(Ok((stream, address))) => self.admit(stream, address).await,
                 Some(Err(error)) => {
                     self.refused(None, &Refusal::AcceptFailed(error));
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    ACCEPT_RETRY.wait().await;
                 }
                 None => return,
             }

@@ -16,11 +16,12 @@ use tokio::time::timeout;
 use super::connection_pool::{ConnectionPool, Destination};
 use super::outgoing::Route;
 use super::{ChangeError, Node};
+use crate::node::Retry;
 
 /// The limit for the connections of a pool.
 const CONNECTIONS_MAX: usize = 4;
 /// The pause before another attempt with the same controller.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY: Retry = Retry::after(Duration::from_millis(50));
 /// The time for a client's request. Clients wait 30 seconds by default, and must receive the reason of a failure before that.
 const FORWARDED_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for a request of the broker itself. Its sender tries again.
@@ -223,7 +224,7 @@ impl Exchange<'_> {
                 _ = node.next_leader(Some(&leader)) => "the metadata quorum has a new leader".to_owned(),
             };
             tracing::debug!(api = %R::API_KEY, reason = self.failure, "a request to the active controller failed");
-            let _ = timeout(RETRY, node.next_leader(Some(&leader))).await;
+            let _ = timeout(RETRY.pause(), node.next_leader(Some(&leader))).await;
         }
         None
     }

@@ -9,6 +9,7 @@
 //! | `health` | whether the disks and the links of this node work |
 //! | `tier_store` | opens the store of the tiered topics, and checks its identity and its owner |
 //! | `scheduler` | starts, names and stops the background jobs |
+//! | `retry` | the pauses and the warnings of a repeated operation |
 //! | `listeners` | binds the listeners |
 //! | `internal_topics`, `memory` | the settings of Kafka's internal topics, and the shares of the memory (pure) |
 //! | `loggers` | the log levels that clients can change |
@@ -29,6 +30,7 @@ pub(crate) mod outgoing;
 pub(crate) mod tier_store;
 
 mod change_error;
+mod retry;
 mod scheduler;
 mod start_error;
 
@@ -55,6 +57,7 @@ use controller_channel::ControllerChannel;
 use loggers::Loggers;
 use memory::MemoryShares;
 use outgoing::{Outgoing, Route};
+pub(crate) use retry::Retry;
 pub(crate) use scheduler::{LastSuccess, Phase, Scheduler, Shutdown};
 pub use start_error::StartError;
 

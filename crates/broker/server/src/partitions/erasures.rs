@@ -22,13 +22,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::log_dirs::directories::{Directories, OpenDirectory};
-use crate::node::{Node, Phase};
+use crate::node::{Node, Phase, Retry};
 use crate::partitions::Partitions;
 use crate::partitions::tier::Tier;
 
-/// The first pause after an obstacle. An active segment under load closes with the next append.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The first pause after an obstacle is short, because an active segment under load closes with the next append.
+const RETRY: Retry = Retry::exponential(Duration::from_millis(50), Duration::from_secs(5));
 /// The controller learns only the obstacles that have lasted for about this time.
 const LASTING: Duration = Duration::from_millis(800);
 /// An attempt also lasts while the process is paused or a disk hangs. Such a fault must not delay a receipt twice.
@@ -100,8 +99,9 @@ struct Eraser {
 
 impl Eraser {
     async fn run(mut self, erasures: Arc<Erasures>) {
-        let mut pause = PAUSE_MIN;
+        let mut retry = RETRY;
         loop {
+            let pause = retry.pause();
             let (begin, is_lasting) = (Instant::now(), pause >= LASTING);
             let is_done = self.advance(&erasures, is_lasting).await;
             let rest = rest_after(begin.elapsed(), is_lasting);
@@ -111,7 +111,11 @@ impl Eraser {
                     false => _ = timeout(pause + rest, erasures.changed.notified()).await,
                 }
             }
-            pause = if is_done { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
+            if is_done {
+                retry = RETRY;
+            } else {
+                retry.back_off();
+            }
         }
     }
 

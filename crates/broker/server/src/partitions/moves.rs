@@ -18,12 +18,12 @@ use tokio::runtime::Handle;
 
 use crate::log_dirs::directories::{Directories, OpenDirectory};
 use crate::log_dirs::replica_log::ReplicaLog;
-use crate::node::{ChangeError, Node};
+use crate::node::{ChangeError, Node, Retry};
 
 /// Appends to the original are blocked once fewer bytes than this remain to be copied. Appends in the meantime can add some.
 const FINAL_COPY_BYTES_MAX: usize = 128 * 1024;
 /// The delay before a failed step is retried, for example on a full disk.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 
 /// A requested move of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl Moves {
             if wait.is_zero() || state.waiting.is_empty() {
                 self.changed.wait(&mut state);
             } else {
-                self.changed.wait_for(&mut state, wait.min(RETRY));
+                self.changed.wait_for(&mut state, wait.min(RETRY.pause()));
             }
         }
         None
@@ -247,7 +247,7 @@ impl Mover {
                 Err(error) if error.is_retriable() => {
                     tracing::debug!(partition = %current.partition, %error, "a move between log directories is delayed; retrying");
                     // In the queue, the move would make each other thread pause too.
-                    moves.pause(RETRY);
+                    moves.pause(RETRY.pause());
                     moves.requeue(current);
                 }
                 Err(error) => {
@@ -376,6 +376,7 @@ impl Mover {
     /// Repeats the report until its outcome is known. Thawing the original before that could lose records, if the report succeeds later.
     fn assign(&self, original: &Log, to: &OpenDirectory) -> Result<(), MoveError> {
         let mut is_unknown = false;
+        let mut retry = RETRY;
         loop {
             let request = assignment(&self.node, original.id(), to.id);
             match self.wait_for(|node| report(node, request))? {
@@ -383,13 +384,14 @@ impl Mover {
                 Err(error @ MoveError::Change(ChangeError::Quorum(QuorumError::DiskFull(_)))) if !is_unknown => {
                     return Err(error);
                 }
-                Err(MoveError::Change(error)) => {
+                Err(MoveError::Change(error)) if retry.should_warn() => {
                     tracing::warn!(partition = %original.id(), %error, "cannot finish moving the replica; retrying")
                 }
+                Err(MoveError::Change(_)) => {}
                 outcome => return outcome,
             }
             is_unknown = true;
-            self.moves.pause(RETRY);
+            self.moves.pause(retry.pause());
             if self.moves.state.lock().is_stopping {
                 return Err(ChangeError::Stopping.into());
             }

@@ -23,14 +23,14 @@ use tokio::time::{Instant, sleep};
 
 use super::feed::{self, Bookmark};
 use super::follower::DECOMPRESSED_BYTES_MAX;
-use super::{PATIENCE, RETRY_PAUSE, Unavailable, catch_up, writer};
+use super::{PATIENCE, RETRY, Unavailable, catch_up, writer};
 use crate::Broker;
-use crate::node::{Node, Phase, long_work};
+use crate::node::{Node, Phase, Retry, long_work};
 use crate::partitions::tier::backup::{checked_folder, delete_old, folder};
 
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The pause between the warnings about an append that only an operator can allow.
-const REJECTION_PAUSE: Duration = Duration::from_secs(10);
+const REJECTION_RETRY: Retry = Retry::after(Duration::from_secs(10));
 
 #[derive(Debug, thiserror::Error)]
 enum Obstacle {
@@ -92,7 +92,7 @@ async fn await_backup(broker: &Broker, confirmed: &mut Option<(Folder, Bookmark)
         if newest_first(node, &folder, Subject::Schemas).await?.first() >= Some(&name_at(end)) {
             confirmed.clone_from(&wanted);
         } else {
-            sleep(RETRY_PAUSE).await;
+            RETRY.wait().await;
         }
     }
     Ok(())
@@ -105,7 +105,7 @@ fn name_at(end: Bookmark) -> BackupName {
 async fn pause_after(broker: &Broker, obstacle: Obstacle) {
     let (Obstacle::Store(error), Some(folder)) = (obstacle, folder(&broker.node, &broker.node.published().image))
     else {
-        return sleep(RETRY_PAUSE).await;
+        return RETRY.wait().await;
     };
     broker.partitions.tier.report(&broker.node, &folder, &error.into());
     sleep(PAUSE_MAX).await;
@@ -215,7 +215,7 @@ async fn recover(broker: &Arc<Broker>) -> Result<(), Obstacle> {
     let Some(backup) = highest_backup(broker).await? else { return Ok(()) };
     let lost = schemas_of(backup.records);
     while let Err(error) = take_over(broker, &lost, backup.highest_id).await {
-        sleep(if error.is_lasting { PAUSE_MAX } else { RETRY_PAUSE }).await;
+        sleep(if error.is_lasting { PAUSE_MAX } else { RETRY.pause() }).await;
     }
     Ok(())
 }
@@ -267,7 +267,7 @@ async fn append_lost(broker: &Broker, end: Bookmark, records: Vec<Record>) -> Re
             reason,
             "the topic _schemas is older than its backup in the store, and rejects the newer schemas"
         );
-        sleep(REJECTION_PAUSE).await;
+        REJECTION_RETRY.wait().await;
         return Err(Unavailable::lasting(reason));
     }
     tracing::warn!("the topic _schemas was older than its backup in the store, and has the newer schemas again");

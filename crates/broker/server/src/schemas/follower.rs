@@ -11,17 +11,17 @@ use quorum::CommittedImage;
 use registry::{State, TOPIC};
 use tasks::watch;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::feed::{self, Bookmark, Portion};
 use super::{CATCH_UP_TIMEOUT, Snapshot, Unavailable, writer};
 use crate::Broker;
 use crate::membership::health;
-use crate::node::{Node, Phase, long_work, topic_settings};
+use crate::node::{Node, Phase, Retry, long_work, topic_settings};
 
 pub(super) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// The pause of the background task after a failure.
-const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+const RETRY: Retry = Retry::after(Duration::from_millis(500));
 
 pub(super) struct Rounds {
     is_running: AtomicBool,
@@ -85,13 +85,13 @@ async fn watch_leader(broker: Arc<Broker>) {
             match feed::read(&broker, from, true).await {
                 Ok(portion) if portion.high_watermark == from.offset && is_current(&broker.node, from) => continue,
                 Ok(_) => {}
-                Err(_) => sleep(FAILURE_PAUSE).await,
+                Err(_) => RETRY.wait().await,
             }
         } else if published.wait_for(|it| matches!(locate(&broker.node, it), Ok(Some(_)))).await.is_err() {
             return;
         }
         if broker.schemas.rounds.next(&broker).await.is_err() {
-            sleep(FAILURE_PAUSE).await;
+            RETRY.wait().await;
         }
     }
 }

@@ -26,11 +26,12 @@ use registry::{Caller, Outcome, Parser, Permission, Request, Response, State};
 use thiserror::Error;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::Broker;
 use crate::api::inspect;
 use crate::network::Peer;
+use crate::node::Retry;
 use crate::node::inspect::Kind;
 use crate::node::long_work;
 use crate::security::access::Access;
@@ -40,7 +41,7 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 /// The time for which a request waits for a leader.
 const PATIENCE: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY: Retry = Retry::after(Duration::from_millis(100));
 /// The requests that can compute at the same time.
 const TURNS: usize = 2;
 
@@ -167,7 +168,7 @@ impl Job {
                 Err(error) if error.is_lasting || Instant::now() >= deadline => {
                     return Response::error(STORE_ERROR, error);
                 }
-                Err(_) => sleep(RETRY_PAUSE).await,
+                Err(_) => RETRY.wait().await,
             }
         }
     }

@@ -17,11 +17,11 @@ use storage::ReadLimit;
 
 use crate::Broker;
 use crate::coordinators::share::window::Window;
-use crate::node::Phase;
+use crate::node::{Phase, Retry};
 use crate::partitions::Partition;
 
 const PAUSE: Duration = Duration::from_millis(500);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+const RETRY: Retry = Retry::after(Duration::from_secs(5));
 /// The operation of IncrementalAlterConfigs that extends a list.
 const APPEND: i8 = 2;
 
@@ -38,6 +38,7 @@ pub(crate) fn start(broker: &Arc<Broker>) {
 
 async fn run(broker: &Broker) {
     let (mut published, mut log_ends) = (broker.node.published.clone(), LogEnds::new());
+    let mut retry = RETRY;
     loop {
         let current = broker.node.published();
         let grown = grown_topics(&current.image, broker.node.id);
@@ -48,14 +49,16 @@ async fn run(broker: &Broker) {
         let earlier = std::mem::take(&mut log_ends);
         for (topic, parents) in grown {
             if let Err(reason) = update(broker, &topic, parents, &earlier, &mut log_ends).await {
-                let hint = "the brokers need a controller, and the permission AlterConfigs on the topic";
-                tracing::warn!(
-                    topic = &*topic.name,
-                    reason,
-                    hint,
-                    "cannot store the ends of old partitions, so groups wait; retrying"
-                );
-                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+                if retry.should_warn() {
+                    let hint = "the brokers need a controller, and the permission AlterConfigs on the topic";
+                    tracing::warn!(
+                        topic = &*topic.name,
+                        reason,
+                        hint,
+                        "cannot store the ends of old partitions, so groups wait; retrying"
+                    );
+                }
+                retry.wait().await;
             }
         }
         tokio::time::sleep(PAUSE).await;

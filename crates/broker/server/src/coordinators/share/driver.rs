@@ -21,15 +21,16 @@ use super::delivery::{Delivery, Failure, Waiter};
 use super::{persister, recovery};
 use crate::Broker;
 use crate::coordinators::groups::check_share_groups;
+use crate::node::Retry;
 
 /// The pause after a failure that can repeat at once.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+const RETRY: Retry = Retry::after(Duration::from_millis(200));
 /// The pause after a failure of the store, which the tier has reported. The members wait.
-pub(super) const STORE_RETRY_DELAY: Duration = Duration::from_secs(1);
+pub(super) const STORE_RETRY: Retry = Retry::after(Duration::from_secs(1));
 /// The pause between two reads of the group's progress, while the partition waits for older partitions.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The pause before the broker repeats dead letters that have failed.
-const LETTER_RETRY_DELAY: Duration = Duration::from_secs(2);
+const LETTER_RETRY: Retry = Retry::after(Duration::from_secs(2));
 /// The share coordinator's error for a share partition without a state.
 const NO_STATE: ErrorCode = ErrorCode::InvalidRequest;
 
@@ -138,7 +139,7 @@ impl Driver {
             // In a fetch, this error would end Java's consumer with an exception. The members wait instead.
             Err(failure) => {
                 self.warn("load", &failure);
-                sleep(RETRY_DELAY).await;
+                RETRY.wait().await;
                 return Ok(());
             }
         }
@@ -211,7 +212,7 @@ impl Driver {
                 .await
             {
                 Ok(found) => return Ok(found.map_or(end, |found| found.offset.min(end))),
-                Err(_) => sleep(STORE_RETRY_DELAY).await,
+                Err(_) => STORE_RETRY.wait().await,
             }
         }
     }
@@ -254,7 +255,7 @@ impl Driver {
         self.has_dead_records.notify_one();
         // With key order, the next write can repeat this write.
         if fenced.is_none() && result.is_err() && self.settings().orders_keys {
-            sleep(RETRY_DELAY).await;
+            RETRY.wait().await;
         }
         fenced.map_or(Ok(()), Err)
     }
@@ -324,7 +325,7 @@ impl Driver {
                 if !Deliveries::with_sessions(&self.broker, |sessions| sessions.is_used(&self.delivery.key.group_id)) {
                     self.delivery.verify();
                 }
-                sleep(LETTER_RETRY_DELAY).await;
+                LETTER_RETRY.wait().await;
             }
         }
     }

@@ -25,13 +25,13 @@ use super::state_messages::{StateRequest, StateResult};
 use crate::Broker;
 use crate::coordinators::shell::partition_in;
 use crate::coordinators::topic_creation::request_topic;
+use crate::node::Retry;
 use crate::node::internal_topics::{self, SHARE_GROUP_STATE};
 
 /// It outlasts the session of a crashed broker, and ends before the 30 seconds for which clients wait.
 const RETRY_TIME: Duration = Duration::from_secs(15);
-/// The first pause between two attempts. Each further pause is twice as long. New metadata ends a pause.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// New metadata ends a pause.
+const RETRY: Retry = Retry::exponential(Duration::from_millis(5), Duration::from_millis(500));
 
 /// Replaces the state with an empty state. `start_offset` is -1 if the partition's leader must choose it.
 pub(crate) async fn initialize(
@@ -104,7 +104,7 @@ async fn retry<R: StateRequest>(
     key: &SharePartitionKey,
     operation: Operation,
 ) -> Option<StateResult> {
-    let mut pause = PAUSE_MIN;
+    let mut retry = RETRY;
     loop {
         let metadata_offset = broker.node.published().offset;
         match attempt::<R>(broker, key, operation.clone()).await {
@@ -112,12 +112,13 @@ async fn retry<R: StateRequest>(
             result => return Some(result),
         }
         let mut stopping = broker.node.stopping.clone();
+        let new_metadata = broker.node.await_published(metadata_offset + 1);
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => return None,
-            published = timeout(pause, broker.node.await_published(metadata_offset + 1)) => published.unwrap_or(Ok(())).ok()?,
+            published = timeout(retry.pause(), new_metadata) => published.unwrap_or(Ok(())).ok()?,
         }
-        pause = PAUSE_MAX.min(2 * pause);
+        retry.back_off();
     }
 }
 

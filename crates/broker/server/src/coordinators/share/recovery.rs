@@ -8,7 +8,7 @@ use protocol::messages::ShareGroupDescribeRequest;
 use protocol::messages::share_group_describe_response::DescribedGroup;
 
 use super::delivery::Delivery;
-use super::driver::STORE_RETRY_DELAY;
+use super::driver::STORE_RETRY;
 use super::persister;
 use crate::Broker;
 use crate::coordinators::groups::share_state;
@@ -20,12 +20,9 @@ use crate::partitions::Partition;
 ///
 /// New records can have taken these offsets already. They have a higher epoch than the last writer of the state.
 pub(super) async fn first_lost_offset(broker: &Broker, partition: &Partition, stored: &StoredState) -> Option<i64> {
-    let of_writer = loop {
-        match broker.reader().end_of_epoch(partition, stored.writer_epoch.unwrap_or(-1)).await {
-            Ok(end) => break end,
-            Err(_) => tokio::time::sleep(STORE_RETRY_DELAY).await,
-        }
-    };
+    let reader = broker.reader();
+    let writer_epoch = stored.writer_epoch.unwrap_or(-1);
+    let of_writer = STORE_RETRY.until_ok(|| reader.end_of_epoch(partition, writer_epoch), drop).await;
     Some(of_writer.map_or_else(|| partition.log.log_end_offset(), |(_, end_offset)| end_offset))
         .filter(|end| stored.exceeds(*end))
 }

@@ -13,7 +13,6 @@ use tokio::time::sleep;
 
 use super::{REQUEST_TIMEOUT, RETRY, survey};
 use crate::Broker;
-use crate::meters::LogLimiter;
 use crate::node::outgoing::Route;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
@@ -39,17 +38,8 @@ pub(crate) async fn complete(broker: Arc<Broker>, endpoints: Vec<Listener>) {
 pub(crate) async fn join_voters(broker: Arc<Broker>, endpoints: Vec<Listener>) {
     let status = broker.node.quorum.voter_status().wait_for(|status| *status != VoterStatus::Recovering).await;
     if broker.node.config().node.roles.controller && status == Ok(VoterStatus::Observer) {
-        become_voter(&broker, &endpoints).await;
-    }
-}
-
-async fn become_voter(broker: &Broker, endpoints: &[Listener]) {
-    let warnings = LogLimiter::each_minute();
-    while let Err(reason) = replace_voter(broker, endpoints).await {
-        if warnings.admit(broker.node.host.clock.monotonic()).is_some() {
-            tracing::warn!(%reason, "node {} cannot join the voters; retrying", broker.node.id);
-        }
-        sleep(RETRY).await;
+        let warn = |reason| tracing::warn!(%reason, "node {} cannot join the voters; retrying", broker.node.id);
+        RETRY.until_ok(|| replace_voter(&broker, &endpoints), warn).await;
     }
 }
 

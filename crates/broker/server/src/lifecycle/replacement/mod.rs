@@ -25,9 +25,11 @@ pub(crate) use completion::{complete, join_voters};
 pub(crate) use preparation::Preparation;
 use rules::{Obstacle, Survey};
 
+use crate::node::Retry;
+
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before another attempt.
-const RETRY: Duration = Duration::from_millis(250);
+const RETRY: Retry = Retry::after(Duration::from_millis(250));
 
 /// The options for the replacement of a dead node.
 #[derive(Clone, Copy, Debug, Default)]

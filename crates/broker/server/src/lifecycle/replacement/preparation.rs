@@ -18,7 +18,7 @@ use quorum::{
 };
 use storage::files::names;
 use storage::{LogDir, LogDirOptions};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::rules::{self, Obstacle};
 use super::{REQUEST_TIMEOUT, RETRY, Replacement, survey};
@@ -165,7 +165,7 @@ impl Preparation<'_> {
                 Err(Obstacle::NoLeader | Obstacle::NoMajority | Obstacle::AtWitness(_))
                     if Instant::now() < deadline =>
                 {
-                    sleep(RETRY).await
+                    RETRY.wait().await
                 }
                 Err(obstacle @ (Obstacle::Copying | Obstacle::Unfenced)) => {
                     self.report_wait(&obstacle);

@@ -21,12 +21,13 @@ use hyper_util::service::TowerToHyperService;
 use net::Stream;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::connections::{Busy, Connections, Stage};
 use super::exposure::ClientCertificate;
 use crate::monitoring::inspection::HttpPeer;
 use crate::network::ListenerTls;
+use crate::node::Retry;
 
 /// The timeout for the TLS handshake, for the header of a request, and for an idle connection.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,7 +41,7 @@ const STALL_TIMEOUT_MS: u32 = 30_000;
 const HEADER_BYTES_MAX: usize = 16 * 1024;
 const HEADERS_MAX: usize = 64;
 /// The pause after a failed accept. Usually the process has no free file descriptors, and some are released soon.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY: Retry = Retry::after(Duration::from_millis(50));
 /// The interval at which a new connection checks for room.
 const ROOM_PAUSE: Duration = Duration::from_millis(5);
 
@@ -88,7 +89,7 @@ async fn accept_all(listener: TcpListener, site: Arc<Site>, connections_max: usi
     let mut connections = Connections::default();
     loop {
         let Ok((stream, address)) = listener.accept().await else {
-            sleep(ACCEPT_PAUSE).await;
+            ACCEPT_RETRY.wait().await;
             continue;
         };
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());

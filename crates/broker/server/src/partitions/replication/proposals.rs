@@ -9,10 +9,10 @@ use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 use replica::{AlteredIsr, IsrMember};
 
 use super::{PartitionId, Replicas, by_topic};
-use crate::node::Node;
+use crate::node::{Node, Retry};
 
 /// The delay after an error, because a leader repeats its proposal at once.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY: Retry = Retry::after(Duration::from_millis(50));
 /// The limit for a request. The controller writes all changes of a request as a single batch.
 pub(super) const PROPOSALS_MAX: usize = 2_000;
 
@@ -31,7 +31,7 @@ pub(super) async fn run(node: &Node, replicas: &Replicas) {
         inbox.filled().await;
         for proposals in Vec::from_iter(inbox.take()).chunks(PROPOSALS_MAX) {
             if !propose(node, replicas, proposals).await {
-                tokio::time::sleep(RETRY).await;
+                RETRY.wait().await;
             }
         }
     }

@@ -17,11 +17,11 @@ use storage::{AppendError, Log, StorageError};
 
 use super::LocalReplica;
 use crate::log_dirs::directories::OpenDirectory;
-use crate::node::{Node, Phase};
+use crate::node::{Node, Phase, Retry};
 use crate::partitions::scrub::peer_reads;
 
 /// The delay before a failed truncation is repeated.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 /// A truncation waits for the repair of a damaged batch during this many retries. A repair copies much less than a new copy does.
 const REPAIR_RETRIES: u64 = 15;
 
@@ -69,18 +69,18 @@ async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Resu
 
 /// Waits until the leader is whole.
 async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>, truncation: Truncation) {
-    let mut has_warned = false;
+    let mut retry = RETRY;
     while replica.is_in_epoch(truncation.leader_epoch) {
         let log = replica.log();
         match verify_leader(&node, leader, &replica).await {
             Ok(()) => return run(node, leader, vec![(replica, truncation)]).await,
-            Err(error) if !std::mem::replace(&mut has_warned, true) => tracing::warn!(
+            Err(error) if retry.should_warn() => tracing::warn!(
                 partition = %log.id(), leader, error = error.name(),
                 "the follower must copy its log again, and waits until the leader can read all records. See `yeoul scrub --status`"
             ),
             Err(_) => {}
         }
-        tokio::time::sleep(RETRY).await;
+        retry.wait().await;
     }
 }
 
@@ -89,19 +89,21 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
     for (replica, truncation) in &truncations {
         report(&replica.log(), truncation);
     }
-    let mut has_warned = false;
+    let mut retry = RETRY;
     while !truncations.is_empty() {
         let without_snapshot = take_without_base_snapshot(&node, leader, &mut truncations).await;
+        let should_warn = retry.should_warn();
         let is_saved =
-            move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, has_warned);
+            move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, should_warn);
         let Ok((saved, unsaved)) = tasks::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
         else {
             return;
         };
-        (truncations, has_warned) = ([unsaved, without_snapshot].concat(), true);
+        truncations = [unsaved, without_snapshot].concat();
         truncate_with_retries(&node, leader, saved).await;
-        let pause = if truncations.is_empty() { Duration::ZERO } else { RETRY };
-        tokio::time::sleep(pause).await;
+        if !truncations.is_empty() {
+            retry.wait().await;
+        }
     }
 }
 
@@ -141,7 +143,7 @@ pub(super) async fn copy_base_snapshot(
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.
-fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bool {
+fn save(replica: &LocalReplica, truncation: &Truncation, should_warn: bool) -> bool {
     let Truncation { offset, leader_epoch, kind } = *truncation;
     let (log, starts_anew) = (replica.log(), kind == TruncationKind::NewCopy);
     if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
@@ -158,7 +160,7 @@ fn save(replica: &LocalReplica, truncation: &Truncation, has_warned: bool) -> bo
             "the follower truncates committed records, which the leader lacks after an unclean election or a restored backup. This \
              directory keeps them for 7 days. To read them, run `yeoul dump-log --print-data-log --files FILE` for each .saved file"
         ),
-        Err(error) if !has_warned => {
+        Err(error) if should_warn => {
             tracing::error!(%partition, %error, "the follower stays out of sync until it can save its committed records");
         }
         _ => {}
@@ -196,7 +198,7 @@ async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Trunca
         if truncations.is_empty() {
             return;
         }
-        tokio::time::sleep(RETRY).await;
+        RETRY.wait().await;
     }
 }
 

@@ -9,13 +9,14 @@ use tasks::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{POLL, Scrubber, id_of};
-use crate::node::LastSuccess;
+use crate::node::{LastSuccess, Retry};
 use crate::partitions::replication::PartitionId;
 
 /// The rate of the checks for which nobody waits.
 const BACKGROUND_BYTES_PER_SECOND: u64 = 4 << 20;
 /// The rate of the other checks. It leaves most of a disk to the clients.
 const URGENT_BYTES_PER_SECOND: u64 = 200 << 20;
+const RETRY: Retry = Retry::after(Duration::from_secs(10));
 const HOUR: Duration = Duration::from_secs(3_600);
 /// Each segment gets a check in this time.
 const PERIOD_HOURS: u64 = 30 * 24;
@@ -70,6 +71,7 @@ impl Scrubber {
 
     /// Checks segments of a log. `checked` receives the bytes of each step.
     async fn check(&self, log: &Arc<Log>, mut scans: Vec<Scan>, bytes_per_second: u64, checked: impl Fn(u64)) {
+        let mut retry = RETRY;
         while let Some(mut scan) = scans.pop() {
             let (begin, this) = (Instant::now(), self.clone());
             let step = spawn_blocking(move || {
@@ -88,8 +90,11 @@ impl Scrubber {
                 }
                 Ok((scan, Err(error))) => {
                     scans.push(scan);
-                    tracing::warn!(partition = %log.id(), %error, "the broker cannot check a segment now; retrying");
-                    sleep(20 * POLL).await;
+                    if retry.should_warn() {
+                        let partition = log.id();
+                        tracing::warn!(%partition, %error, "the broker cannot check a segment now; retrying");
+                    }
+                    retry.wait().await;
                 }
             }
         }

@@ -10,11 +10,11 @@ use protocol::messages::{CommitTierRequest, TierDeletionRecord};
 use store::StoreError;
 
 use super::Tier;
-use crate::node::Node;
+use crate::node::{Node, Retry};
 
 /// This pause also lets the leaders end their uploads, so that the first deletion usually leaves nothing.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY: Retry = Retry::after(Duration::from_secs(5));
 
 /// Runs until the node stops. Without deletions, it has no timer.
 pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
@@ -38,7 +38,7 @@ pub(crate) async fn run(node: Arc<Node>, tier: Arc<Tier>) {
                         &Folder::new(&node.cluster_id, deletion.topic_id, deletion.generation, 0),
                         &error.into(),
                     );
-                    tokio::time::sleep(RETRY).await;
+                    RETRY.wait().await;
                 }
             }
         }

@@ -19,12 +19,12 @@ use tokio::time::sleep;
 
 use super::leader::Leader;
 use super::{Tier, backup, deletion};
-use crate::node::Node;
+use crate::node::{Node, Retry};
 use crate::partitions::replication::PartitionId;
 
 /// The partitions that finish within this time share a confirmation.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-const RETRY: Duration = Duration::from_secs(2);
+const RETRY: Retry = Retry::after(Duration::from_secs(2));
 
 /// The erasures of a leader's partition.
 #[derive(Default)]
@@ -160,11 +160,11 @@ async fn confirm_tier(node: &Node, tier: &Tier, seen: &CommittedImage, requests:
     };
     for ids in report.erasure_ids.chunks(ConfirmErasureRequest::ERASURES_AT_ONCE) {
         if node.confirm_erasure(ConfirmErasureRequest { erasure_ids: ids.to_vec(), ..report.clone() }).await.is_err() {
-            return sleep(RETRY).await;
+            return RETRY.wait().await;
         }
     }
     if !report.obstacle.is_empty() {
-        sleep(RETRY).await;
+        RETRY.wait().await;
     }
 }
 

@@ -24,13 +24,13 @@ use tokio::time::sleep;
 use super::downloads::{Chunk, ChunkSource};
 use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
-use crate::node::{Node, Phase};
+use crate::node::{Node, Phase, Retry};
 use crate::partitions::{Partition, PartitionRead};
 
 /// The limit for the offsets that wait for a chunk. Further readers get empty responses, and try again.
 const AWAITED_MAX: usize = 1_024;
 /// After a failure, readers get the error for this time without a new request to the store.
-const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 /// A download leaves the queue if no reader has asked for it during this time.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// A slice keeps its whole chunk in memory. A response gets copies if the chunk is this many times larger.
@@ -76,7 +76,7 @@ impl Loading {
         let had_failed = self.has_failed();
         match self.0 {
             Some(wait) => drop(wait.has_failed.clone().wait_for(|failed| *failed != had_failed).await),
-            None => sleep(FAILURE_PAUSE).await,
+            None => RETRY.wait().await,
         }
     }
 }
@@ -166,7 +166,7 @@ impl TierReader<'_> {
             };
             if loaded.is_err() {
                 failed.send_replace(true);
-                sleep(FAILURE_PAUSE).await;
+                RETRY.wait().await;
             }
             tier.awaited.lock().remove(&key);
             partition.log.wake_watchers();

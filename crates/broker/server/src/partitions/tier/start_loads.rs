@@ -17,13 +17,13 @@ use tokio::sync::oneshot;
 use super::status::CATCH_UP_TIMEOUT;
 use super::{Tier, TierError};
 use crate::node::inbox::Inbox;
-use crate::node::{Node, Phase};
+use crate::node::{Node, Phase, Retry};
 use crate::partitions::replication::PartitionId;
 use crate::partitions::{Partitions, Tiered};
 
 /// The number of concurrent requests of each kind. It also limits the logs that start together, while new metadata waits.
 const LOADS_MAX: usize = 32;
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY: Retry = Retry::after(Duration::from_secs(1));
 
 /// A producer id and the first offset of its transaction.
 pub(super) type Transaction = (i64, i64);
@@ -130,7 +130,7 @@ impl Loader {
 
     /// A missing manifest is no fault if the leader has replaced it. In a wrong store, the newest one is missing too.
     async fn pause_after(&self, error: &TierError, tiered: &Tiered, newest: impl Fn() -> Option<Tiered>) {
-        tokio::time::sleep(RETRY).await;
+        RETRY.wait().await;
         let Some(probed) = newest().filter(Tiered::has_records) else { return };
         let is_fault = match self.find_manifest(&probed).await {
             Ok(()) => probed == *tiered,
