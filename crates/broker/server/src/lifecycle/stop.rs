@@ -29,6 +29,8 @@ impl Server {
         if let Some(audit) = &broker.security.audit {
             audit.stop().await;
         }
+        // Retention must not meet closed logs. On a hanging disk, an earlier wait would keep this node in the quorum.
+        shutdown.finish(Phase::Broker).await;
         queue.close();
         broker.partitions.served.clear();
         let epoch = broker.node.epoch();
@@ -61,7 +63,7 @@ impl Server {
     async fn stop_serving(&mut self) {
         self.shutdown.cancel(Phase::Broker);
         self.broker.coordinators.stop();
-        // This waits for a running retention, which must not delay the coordinators.
+        // The wait for busy jobs must not delay the coordinators.
         self.shutdown.stop(Phase::Broker).await;
         self.network.stop_listeners(0..self.addresses.len(), STOP_TIMEOUT).await;
         self.broker.partitions.moves.stop();

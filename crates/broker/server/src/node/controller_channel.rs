@@ -15,8 +15,7 @@ use tokio::time::timeout;
 
 use super::connection_pool::{ConnectionPool, Destination};
 use super::outgoing::Route;
-use super::{ChangeError, Node};
-use crate::node::Retry;
+use super::{ChangeError, Node, Retry};
 
 /// The limit for the connections of a pool.
 const CONNECTIONS_MAX: usize = 4;

@@ -111,8 +111,8 @@ impl Scheduler {
         self.spawn(name, phase, work(self.last_success(name)));
     }
 
-    /// Like [`periodic`](Self::periodic), but the shutdown waits without a limit until the job returns. So the job
-    /// must watch [`canceled`](Self::canceled).
+    /// Like [`periodic`](Self::periodic), but the job is never dropped, and [`Shutdown::finish`] waits for it. So the
+    /// job must watch [`canceled`](Self::canceled).
     pub(crate) fn uninterrupted<F>(self: &Arc<Self>, name: &str, phase: Phase, work: impl FnOnce(LastSuccess) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -174,15 +174,19 @@ impl Shutdown {
         self.canceled[phase as usize].send_replace(true);
     }
 
-    /// Cancels the jobs of a phase, and waits for their end.
+    /// Cancels the jobs of a phase, and waits a limited time for their end.
     pub(crate) async fn stop(&self, phase: Phase) {
         self.cancel(phase);
         let is_in_phase = |job: &Job| job.phase == phase;
         if timeout(CANCEL_WAIT_MAX, self.scheduler.ended(is_in_phase)).await.is_err() {
             let jobs = self.scheduler.running(is_in_phase).join(", ");
             tracing::info!(jobs, "background jobs are still busy during the shutdown");
-            self.scheduler.ended(|job| is_in_phase(job) && job.must_finish).await;
         }
+    }
+
+    /// Waits without a limit for the uninterrupted jobs of a phase that has stopped.
+    pub(crate) async fn finish(&self, phase: Phase) {
+        self.scheduler.ended(|job| job.phase == phase && job.must_finish).await;
     }
 }
 
@@ -253,6 +257,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_stopped_job_releases_the_owner_of_its_scheduler() {
+        let (scheduler, shutdown) = scheduler();
+        let owner = Arc::new(Arc::clone(&scheduler));
+        let weak = Arc::downgrade(&owner);
+        scheduler.every("check", Phase::Last, MINUTE, move || ready(owner.last_successes().is_empty()));
+        sleep(2 * MINUTE).await;
+        assert_eq!(weak.strong_count(), 1);
+        shutdown.stop(Phase::Last).await;
+        assert_eq!(weak.strong_count(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_dropped_shutdown_cancels_the_jobs() {
         let (scheduler, shutdown) = scheduler();
         let job = endless_job(&scheduler, Phase::Last);
@@ -261,11 +277,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_shutdown_waits_for_an_uninterrupted_job() {
+    async fn an_uninterrupted_job_finishes_without_blocking_the_next_phase() {
         let (scheduler, shutdown) = scheduler();
         let begin = Instant::now();
         scheduler.uninterrupted("slow", Phase::Broker, |_| sleep(MINUTE));
         shutdown.stop(Phase::Broker).await;
+        assert!(begin.elapsed() < MINUTE);
+        shutdown.finish(Phase::Broker).await;
         assert!(begin.elapsed() >= MINUTE);
     }
 

@@ -20,11 +20,8 @@ use crate::node::Phase;
 /// Starts the task, which ends when the broker stops.
 pub(crate) fn start(broker: &Arc<Broker>) {
     let shared = Arc::clone(broker);
-    broker.node.scheduler.spawn(
-        "transaction-markers",
-        Phase::Broker,
-        async move { Delivery::new(&shared).run().await },
-    );
+    let work = async move { Delivery::new(&shared).run().await };
+    broker.node.scheduler.spawn("transaction-markers", Phase::Broker, work);
 }
 
 struct Delivery<'a> {
