@@ -46,7 +46,7 @@ async fn apply(node: &Node, dirs: &[Arc<LogDir>]) -> bool {
             dir.apply_retention().map_err(|error| (path, error))
         });
         let result = applied.await;
-        has_succeeded &= matches!(result, Ok(Ok(())));
+        has_succeeded &= matches!(result, Ok(Ok(true)));
         if let Ok(Err((dir, error))) = result {
             tracing::error!(dir = %dir.display(), %error, "cannot delete expired segments");
         }

@@ -10,42 +10,60 @@ use crate::log_dir::LogDir;
 /// A log and its expired segments.
 type Planned = (Arc<Log>, RetentionPlan);
 
+/// The failures of single logs. They do not keep the other logs from their retention.
+#[derive(Default)]
+struct Failures {
+    count: usize,
+}
+
+impl Failures {
+    fn report(&mut self, log: &Log, error: &StorageError, message: &str) {
+        tracing::error!(log = %log.id(), %error, "{message}");
+        log.handle_disk_error(error);
+        self.count += 1;
+    }
+}
+
 impl LogDir {
     /// Deletes expired segments by the topics' settings: `retention.ms`, `retention.bytes`, and segments below the log start offset. Also
     /// finishes the deletions of logs that a full disk has delayed. Blocks on disk I/O.
     ///
+    /// Returns false if a log has failed, or must wait for space on the disk.
+    ///
     /// # Errors
     /// A refusal or a disk error in a step that all logs share: the checkpoint, the write of the journal, or the delayed deletions. Some
     /// logs can have a new start offset already, and the next run removes their segments. The failure of a single log is only logged.
-    pub fn apply_retention(&self) -> Result<(), StorageError> {
+    pub fn apply_retention(&self) -> Result<bool, StorageError> {
         let now_ms = self.context.host.clock.now_ms();
-        let mut planned = plan(self.logs(), now_ms);
+        let mut failures = Failures::default();
+        let mut planned = plan(self.logs(), now_ms, &mut failures);
         if planned.iter().any(|(_, plan)| plan.needs_flush) {
             let flushed = self.checkpoint();
             // Records appended in the meantime can belong to an expired segment.
-            planned = plan(planned.into_iter().map(|(log, _)| log).collect(), now_ms);
+            planned = plan(planned.into_iter().map(|(log, _)| log).collect(), now_ms, &mut failures);
             match flushed {
                 // Logs whose expired segments are already on disk need no flush. Deleting them frees space.
-                Err(error) if error.is_disk_full() => planned.retain(|(_, plan)| !plan.needs_flush),
+                Err(error) if error.is_disk_full() => {
+                    failures.count += planned.iter().filter(|(_, plan)| plan.needs_flush).count();
+                    planned.retain(|(_, plan)| !plan.needs_flush);
+                }
                 flushed => flushed?,
             }
         }
-        self.move_starts(&planned)?;
+        self.move_starts(&planned, &mut failures)?;
         for (log, plan) in &planned {
             match log.drop_segments_below_start() {
                 Ok(0) => {}
                 Ok(_) => log_deletion(log, plan),
-                Err(error) => {
-                    tracing::error!(log = %log.id(), %error, "cannot delete expired segments");
-                    log.handle_disk_error(&error);
-                }
+                Err(error) => failures.report(log, &error, "cannot delete expired segments"),
             }
         }
-        self.try_to_finish_deletions(&mut self.deletions.lock())
+        self.try_to_finish_deletions(&mut self.deletions.lock())?;
+        Ok(failures.count == 0)
     }
 
     /// Advances the log start offsets with a single flush.
-    fn move_starts(&self, planned: &[Planned]) -> Result<(), StorageError> {
+    fn move_starts(&self, planned: &[Planned], failures: &mut Failures) -> Result<(), StorageError> {
         let mut last = Lsn(0);
         for (log, plan) in planned {
             match log.begin_retention(plan) {
@@ -54,22 +72,18 @@ impl LogDir {
                 Err(error) if error.is_closed() => {}
                 // The truncation outdates the plan. The next run makes a new one.
                 Err(StorageError::Truncating) => {}
-                Err(error) => {
-                    tracing::error!(log = %log.id(), %error, "cannot advance the log start offset for retention");
-                    log.handle_disk_error(&error);
-                }
+                Err(error) => failures.report(log, &error, "cannot advance the log start offset for retention"),
             }
         }
         self.context.journal.wait_durable(last)
     }
 }
 
-fn plan(logs: Vec<Arc<Log>>, now_ms: i64) -> Vec<Planned> {
+fn plan(logs: Vec<Arc<Log>>, now_ms: i64, failures: &mut Failures) -> Vec<Planned> {
     let of = |log: Arc<Log>| match log.plan_retention(now_ms) {
         Ok(plan) => Some((log, plan?)),
         Err(error) => {
-            tracing::error!(log = %log.id(), %error, "cannot determine the expired segments");
-            log.handle_disk_error(&error);
+            failures.report(&log, &error, "cannot determine the expired segments");
             None
         }
     };

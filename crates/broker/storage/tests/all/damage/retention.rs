@@ -172,7 +172,7 @@ fn run(steps: &[Step], is_append_time: bool) -> Result<(), TestCaseError> {
                 machine.damage(damages);
                 running = machine.start();
             }
-            Step::Retain => running.0.apply_retention().expect("the disk works"),
+            Step::Retain => _ = running.0.apply_retention().expect("the disk works"),
         }
         let (start, end) = (running.1.local_log_start_offset(), running.1.log_end_offset());
         prop_assert!(start <= machine.first_covered(), "after {step:?}: {start} > {}", machine.first_covered());

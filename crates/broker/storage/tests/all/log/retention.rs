@@ -567,7 +567,7 @@ fn act_until_the_power_goes(
             }
             2 => {
                 machine.clock.advance(Duration::from_secs(3600 * 12));
-                dir.apply_retention().map_err(drop)
+                dir.apply_retention().map(drop).map_err(drop)
             }
             3 => dir.checkpoint().map_err(drop),
             _ => write(machine, log).map(|next| *end = next),
@@ -637,4 +637,15 @@ fn only_an_old_and_silent_producer_expires_early_and_no_start_loads_it_again() {
     drop((dir, log));
     let (_dir, log) = machine.start(by_age(100 * HOUR_MS));
     assert_eq!([1, 2].map(|id| log.has_producer(id)), [false, true]);
+}
+
+#[sim::test]
+fn a_retention_that_fails_in_one_log_is_no_success() {
+    let mut machine = Machine::new();
+    let (dir, log) = machine.start(LogConfig { segment_bytes: 2_048, ..by_age(HOUR_MS) });
+    append_hours(&dir, &log, 10);
+    machine.disk.fail_renames(".deleted", std::io::ErrorKind::StorageFull);
+    assert!(!dir.apply_retention().expect("only the log fails"));
+    machine.disk.heal();
+    assert!(dir.apply_retention().expect("the disk works"));
 }

@@ -213,7 +213,7 @@ fn a_replica_that_returns_to_a_full_disk_inherits_nothing_from_its_deleted_log()
 
 #[sim::test]
 fn retention_or_a_shutdown_removes_the_last_trace_of_a_deletion_on_a_full_disk() {
-    for finish in [LogDir::apply_retention, LogDir::close] {
+    for finish in [|dir: &LogDir| dir.apply_retention().map(drop), LogDir::close] {
         let disk = SimDisk::new();
         let dir = delete_on_full_disk(&disk, &["yeoul.journal"], 10);
         disk.heal();
