@@ -17,6 +17,9 @@ use crate::log_dir::LogDir;
 use crate::pacing::Throttle;
 use crate::rewrite::{RewriteError, SegmentRewrite};
 
+/// After a failure, a log lets other logs go first for this many cleanings. It usually remains the dirtiest one.
+const YIELDED_TURNS: u64 = 100;
+
 /// Returns the current settings. Called before each cleaning.
 type Settings = Box<dyn Fn() -> CleanerSettings + Send + Sync>;
 
@@ -37,11 +40,19 @@ struct State {
     in_progress: HashSet<TopicIdPartition>,
     /// Logs that cannot be cleaned before a repair or the next start, with their versions at the failure.
     uncleanable: HashMap<TopicIdPartition, LogVersion>,
-    /// Logs whose last cleaning failed.
-    failing: HashSet<TopicIdPartition>,
+    /// Logs whose last cleaning failed, with the turn until which other logs go first.
+    failing: HashMap<TopicIdPartition, u64>,
+    /// The number of cleanings that have begun.
+    turn: u64,
     /// Unreadable batches that were already reported.
     unreadable: HashMap<TopicIdPartition, UnreadableBatches>,
     threads: Vec<JoinHandle<()>>,
+}
+
+impl State {
+    fn turns_to_yield(&self, log: &Log) -> u64 {
+        self.failing.get(log.id()).map_or(0, |until| until.saturating_sub(self.turn))
+    }
 }
 
 /// The log to clean next.
@@ -132,7 +143,7 @@ impl Cleaner {
         }
     }
 
-    /// Returns the dirtiest log, and reserves it for this thread.
+    /// Returns the dirtiest log, and reserves it for this thread. Logs that have failed recently come last.
     fn choose(&self) -> Option<Chosen<'_>> {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
@@ -162,7 +173,11 @@ impl Cleaner {
             let dirty_part = facts.inspect_err(unreadable).ok()?.dirty_part(now_ms);
             Some(((dir, log, version), dirty_part))
         });
-        let ((dir, log, version), dirty_part) = filthiest(dirty_part)?;
+        let mut due: Vec<_> = dirty_part.filter(|(_, part)| part.is_due).collect();
+        let turns_min = due.iter().map(|((_, log, _), _)| state.turns_to_yield(log)).min()?;
+        due.retain(|((_, log, _), _)| state.turns_to_yield(log) == turns_min);
+        let ((dir, log, version), dirty_part) = filthiest(due)?;
+        state.turn += 1;
         state.in_progress.insert(log.id().clone());
         Some(Chosen { log, dirty_part, version, dir })
     }
@@ -218,7 +233,8 @@ impl Cleaner {
                 tracing::error!(log = %id, %error, "the cleaner skips this log until a repair or the next start, so it keeps growing");
             }
             error => {
-                if state.failing.insert(id.clone()) {
+                let until = state.turn + YIELDED_TURNS;
+                if state.failing.insert(id.clone(), until).is_none() {
                     tracing::warn!(log = %id, %error, "cleaning the log failed; the cleaner will retry");
                 }
             }

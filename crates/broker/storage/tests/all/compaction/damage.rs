@@ -1,5 +1,6 @@
 //! Compaction of logs with unreadable batches. These batches are kept unchanged, and the rest is compacted.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use storage::{AppendInfo, Cleaned, Cleaner, Origin, Scan};
 
 use crate::compaction_support::*;
 use crate::support;
-use crate::support::{DIR, NOW_MS, info};
+use crate::support::{DIR, Lead, NOW_MS, info};
 
 const FIRST: &str = "00000000000000000000.log";
 
@@ -352,4 +353,28 @@ fn a_segment_whose_corrupt_range_vanishes_across_restarts_is_dirty_again() {
     while scan.step().unwrap() > 0 {}
     assert_eq!(running.clean_all()[0].first_dirty_offset, 0);
     assert!(disk.files(".damaged").is_empty());
+}
+
+/// Creates a dirty log with the same directory and cleaner.
+fn add_log(running: &RunningLog, topic: &str) -> RunningLog {
+    let log = running.dir.lead_log(&support::id(topic, 0), compacted()).expect("the disk works");
+    let added = RunningLog { dir: running.dir.clone(), log, cleaner: running.cleaner.clone() };
+    fill(&added, 0..100);
+    added
+}
+
+#[sim::test]
+fn a_log_whose_cleanings_fail_does_not_starve_the_others() {
+    let disk = SimDisk::new();
+    let running = RunningLog::open(&disk, 1, NOW_MS, settings());
+    let other = add_log(&running, "u");
+    // A clean part lowers the dirty ratio of the other log.
+    assert_eq!(running.clean_all().len(), 1);
+    fill(&other, 100..200);
+    fill(&running, 0..100);
+    disk.fail_writes(&format!("t-0/{FIRST}.cleaned"), ErrorKind::StorageFull);
+    assert_eq!(running.cleaner.clean_filthiest(), None);
+    assert_eq!(&running.cleaner.clean_filthiest().unwrap().log, other.log.id());
+    disk.heal();
+    assert_eq!(&running.cleaner.clean_filthiest().unwrap().log, running.log.id());
 }
