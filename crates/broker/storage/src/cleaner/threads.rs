@@ -1,7 +1,7 @@
 //! The threads of the log cleaner. Each cleans one log at a time.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use host::threads::{self, Condvar, JoinHandle, Mutex};
@@ -38,8 +38,8 @@ pub struct Cleaner {
 struct State {
     /// Logs that a thread is cleaning.
     in_progress: HashSet<TopicIdPartition>,
-    /// Logs that cannot be cleaned before a repair or the next start, with their versions at the failure.
-    uncleanable: HashMap<TopicIdPartition, LogVersion>,
+    /// Logs that cannot be cleaned before a repair or the next start.
+    uncleanable: HashMap<TopicIdPartition, Uncleanable>,
     /// Logs whose last cleaning failed, with the turn until which other logs go first.
     failing: HashMap<TopicIdPartition, u64>,
     /// The number of cleanings that have begun.
@@ -52,6 +52,19 @@ struct State {
 impl State {
     fn turns_to_yield(&self, log: &Log) -> u64 {
         self.failing.get(log.id()).map_or(0, |until| until.saturating_sub(self.turn))
+    }
+}
+
+/// A log at the time of a lasting failure.
+struct Uncleanable {
+    /// The partition gets another log if it moves between log directories, or returns to this broker.
+    log: Weak<Log>,
+    version: LogVersion,
+}
+
+impl Uncleanable {
+    fn applies_to(&self, log: &Log) -> bool {
+        std::ptr::eq(self.log.as_ptr(), log) && !log.segments().version().have_batches_changed_since(self.version)
     }
 }
 
@@ -151,8 +164,7 @@ impl Cleaner {
             if !log.segments().rewrite_slot().is(RewriteState::Idle) || state.in_progress.contains(log.id()) {
                 return false;
             }
-            let version = log.segments().version();
-            state.uncleanable.get(log.id()).is_none_or(|failed| version.have_batches_changed_since(*failed))
+            state.uncleanable.get(log.id()).is_none_or(|failed| !failed.applies_to(log))
         };
         let logs = self.dirs.iter().flat_map(|dir| {
             let cleanable = |log: &Arc<Log>| log.is_cleanable() && is_free(log);
@@ -220,7 +232,7 @@ impl Cleaner {
     }
 
     /// Logs a failure, but only once. Takes the log directory offline if its disk has failed.
-    fn note_failure(&self, log: &Log, error: &RewriteError) {
+    fn note_failure(&self, log: &Arc<Log>, error: &RewriteError) {
         let id = log.id();
         if let RewriteError::Storage(error) | RewriteError::Interrupted(error) = error {
             log.handle_disk_error(error);
@@ -229,7 +241,8 @@ impl Cleaner {
         match error {
             RewriteError::Canceled => tracing::debug!(log = %id, "the cleaning was canceled"),
             error if error.is_lasting() => {
-                state.uncleanable.insert(id.clone(), log.segments().version());
+                let failed = Uncleanable { log: Arc::downgrade(log), version: log.segments().version() };
+                state.uncleanable.insert(id.clone(), failed);
                 tracing::error!(log = %id, %error, "the cleaner skips this log until a repair or the next start, so it keeps growing");
             }
             error => {

@@ -378,3 +378,21 @@ fn a_log_whose_cleanings_fail_does_not_starve_the_others() {
     disk.heal();
     assert_eq!(&running.cleaner.clean_filthiest().unwrap().log, running.log.id());
 }
+
+/// Returns a log whose cleaning has failed among its renames. Its directory is online.
+fn with_interrupted_swap(disk: &SimDisk) -> RunningLog {
+    let running = RunningLog::open(disk, 1, NOW_MS, settings());
+    fill(&running, 0..100);
+    disk.fail_renames(".deleted", ErrorKind::StorageFull);
+    assert_eq!(running.cleaner.clean_filthiest(), None);
+    disk.heal();
+    assert!(file_names(disk).contains(&format!("{FIRST}.swap")));
+    running
+}
+
+#[sim::test]
+fn a_new_replica_is_cleaned_although_the_former_one_was_uncleanable() {
+    let running = with_interrupted_swap(&SimDisk::new());
+    assert!(running.dir.delete_log(&running.log.id().topic_partition()).unwrap());
+    assert_eq!(add_log(&running, "t").clean_all().len(), 1);
+}
