@@ -48,6 +48,19 @@ pub(crate) fn finish_replacement(disk: &Arc<dyn Disk>, dir: &Path, entries: &[Di
     Ok(true)
 }
 
+/// Removes the new segment of an interrupted replacement, so that no start completes it. Step 4 can have removed its
+/// suffix, so the log must have no segments any more.
+pub(super) fn discard_replacement(partition_dir: &PartitionDir) -> Result<(), StorageError> {
+    let PartitionDir { disk, path, .. } = partition_dir;
+    let entries = disk.list(path).map_err(|source| StorageError::io(path, source))?;
+    let files = entries.into_iter().map(|entry| entry.name);
+    let of_segments = files.filter(|name| offset_of(name.trim_end_matches(names::SWAP)).is_some());
+    // A crash must not leave a log file without its indexes.
+    let (logs, indexes): (Vec<String>, Vec<String>) = of_segments.partition(|name| name.contains(names::LOG));
+    remove(partition_dir, logs.into_iter())?;
+    remove(partition_dir, indexes.into_iter())
+}
+
 /// File names that had a suffix, without it.
 #[derive(Default)]
 struct Leftovers {

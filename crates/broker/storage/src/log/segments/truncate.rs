@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use super::replace::RewriteState;
+use super::swap::discard_replacement;
 use super::{LockedSegments, LogSegments};
 use crate::error::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
@@ -43,6 +45,10 @@ impl LogSegments {
         self.version.count_replacement(&locked.destage);
         locked.truncate_snapshots(-1)?;
         locked.remove_segments_above(-1)?;
+        // A rewrite reports its interruption only after it has released the file lock.
+        if !self.rewrite.is(RewriteState::Idle) {
+            discard_replacement(&self.partition_dir)?;
+        }
         // A start after a crash must not read the old epochs together with the new log start offset.
         remove_if_there(&*self.partition_dir.disk, &self.partition_dir.path.join(leader_epochs::NAME))?;
         self.sync_partition_dir()?;

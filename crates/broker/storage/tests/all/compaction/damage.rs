@@ -396,3 +396,19 @@ fn a_new_replica_is_cleaned_although_the_former_one_was_uncleanable() {
     assert!(running.dir.delete_log(&running.log.id().topic_partition()).unwrap());
     assert_eq!(add_log(&running, "t").clean_all().len(), 1);
 }
+
+#[sim::test]
+fn an_interrupted_swap_does_not_replace_the_records_that_follow_a_full_truncation() {
+    let disk = SimDisk::new();
+    let running = with_interrupted_swap(&disk);
+    let leader_epoch = info().leader_epoch;
+    running.log.become_follower(leader_epoch).unwrap();
+    running.log.truncate_fully_and_start_at(0, leader_epoch).unwrap();
+    running.log.become_leader(leader_epoch).unwrap();
+    fill(&running, 200..205);
+    let records = read_records(&running.log);
+    assert_eq!(records.len(), 5);
+    running.dir.close().unwrap();
+    drop(running);
+    assert_eq!(read_records(&RunningLog::open(&disk, 2, NOW_MS, settings()).log), records);
+}
