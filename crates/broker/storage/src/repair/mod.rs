@@ -70,29 +70,31 @@ impl Repair {
     /// Returns a repair for each segment with [corrupt ranges](Log::corrupt_ranges). Can block on disk I/O.
     pub fn all(log: &Arc<Log>) -> Vec<Repair> {
         let version = log.segments().version();
+        let segments = log.segments();
+        let at_start = segments.missing_start().map(|range| Repair::new(log, vec![range], None, version));
+        let of_segment =
+            |segment: Arc<Segment>| Repair::new(log, segments.corrupt_ranges_of(&segment), Some(segment), version);
+        at_start.into_iter().chain(segments.damaged().map(of_segment)).collect()
+    }
+
+    fn new(log: &Arc<Log>, ranges: Vec<CorruptRange>, segment: Option<Arc<Segment>>, version: LogVersion) -> Repair {
+        let segments = log.segments();
         let is_of_witness = log.config().is_of_witness;
-        let has_gaps = |segment: &Arc<Segment>| segment.findings().is_some_and(|found| found.has_gaps);
-        let repair = |corrupt_ranges: Vec<CorruptRange>, segment: Option<Arc<Segment>>| Repair {
+        let has_gaps = segment.as_ref().and_then(|segment| segment.findings()).is_some_and(|found| found.has_gaps);
+        let is_compacted = !is_of_witness && (segments.may_be_compacted() || has_gaps);
+        // A broker would adopt a higher log start offset of the witness, and delete the history.
+        let may_be_deleted = segment.is_none() && !is_of_witness;
+        Repair {
             log: Arc::clone(log),
-            patches: corrupt_ranges
-                .into_iter()
-                .map(|range| Patch::new(range, log.segments().first_expected_offset()))
-                .collect(),
-            is_compacted: !is_of_witness && (log.segments().may_be_compacted() || segment.iter().any(has_gaps)),
-            is_of_witness,
-            accepts_loss: false,
-            // A broker would adopt a higher log start offset of the witness, and delete the history.
-            may_be_deleted: segment.is_none() && !is_of_witness,
-            must_stay_deleted: segment.is_none()
-                && !is_of_witness
-                && !log.segments().may_be_compacted()
-                && log.segments().has_lost_first_snapshot(),
             segment,
+            patches: ranges.into_iter().map(|range| Patch::new(range, segments.first_expected_offset())).collect(),
+            is_compacted,
+            is_of_witness,
+            may_be_deleted,
+            must_stay_deleted: may_be_deleted && !is_compacted && segments.has_lost_first_snapshot(),
+            accepts_loss: false,
             version,
-        };
-        let damaged =
-            log.segments().damaged().map(|segment| repair(log.segments().corrupt_ranges_of(&segment), Some(segment)));
-        log.segments().missing_start().map(|range| repair(vec![range], None)).into_iter().chain(damaged).collect()
+        }
     }
 
     /// Returns the next offset to ask the other replicas for, or `None` if the repair takes no more.
