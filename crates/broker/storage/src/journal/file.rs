@@ -134,13 +134,9 @@ impl Superblocks {
         });
         let intact = || found.iter().flatten();
         let newest = intact().map(|(_, superblock)| *superblock).max_by_key(|superblock| superblock.number);
-        // A torn write can leave a new journal with only one superblock.
-        let is_first = || newest.is_some_and(|newest| newest.number == 1);
-        let is_blank = || blocks.as_slice()[..BLOCK_BYTES.min(read)].iter().all(|byte| *byte == 0);
-        let is_whole = intact().count() == 2 || (is_first() && is_blank());
         Ok(Superblocks {
             newest,
-            is_doubtful: !is_whole,
+            is_doubtful: intact().count() < 2,
             version: intact().map(|(version, _)| *version).max().unwrap_or(0),
             are_current: intact().filter(|(version, _)| *version == FORMAT_VERSION).count() == 2,
         })

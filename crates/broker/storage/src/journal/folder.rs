@@ -56,11 +56,9 @@ pub(crate) fn guard_metadata_log(disk: &dyn Disk, dir: &Path) -> io::Result<()> 
 
 /// Removes the journal and the guard file. A crash does not restore them.
 pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    for folder in [JOURNAL_DIR, UNFINISHED] {
-        match disk.remove_dir_all(&dir.join(folder)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            removed => removed?,
-        }
+    match disk.remove_dir_all(&dir.join(JOURNAL_DIR)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        removed => removed?,
     }
     disk.sync_dir(dir)?;
     let metadata_dir = dir.join(names::METADATA_DIR);
