@@ -97,9 +97,12 @@ impl Log {
     pub(crate) fn drop_segments_below_start(&self) -> Result<usize, StorageError> {
         let first_kept = self.segments.first_needed_offset();
         let has_producers = self.producer_count() > 0;
-        // DeleteRecords and followers raise the start without a snapshot.
-        if has_producers && first_kept.is_some_and(|base| !self.reserve_snapshot(base)) {
-            return Ok(0);
+        if has_producers && let Some(base) = first_kept {
+            // DeleteRecords and followers raise the start without a snapshot.
+            if !self.reserve_snapshot(base) {
+                return Ok(0);
+            }
+            self.restore_snapshots_below(base);
         }
         self.segments.delete_below_start(first_kept, has_producers)
     }

@@ -397,6 +397,30 @@ fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_dis
 }
 
 #[sim::test]
+fn a_power_failure_at_any_step_of_a_deletion_on_a_full_disk_keeps_the_producers_of_segments_without_snapshots() {
+    for step in 0.. {
+        let mut machine = Machine::new();
+        let (dir, log) = without_snapshots(&mut machine);
+        // A full disk keeps the stored recovery point from rising.
+        let checkpoint = Path::new(DIR).join(storage::files::offset_checkpoint::RECOVERY_POINT);
+        storage::files::store_whole(&machine.disk, &checkpoint, b"0\n1\nt 0 0\n").unwrap();
+        fill_disk(&machine);
+        machine.disk.cut_power_after(step, 100);
+        let result = log.advance_log_start(40);
+        let is_complete = !machine.disk.is_off();
+        machine.disk.lose_power(&SeededRandom::new(step));
+        drop((dir, log));
+        machine.disk.set_size_bytes(None);
+        let (_dir, log) = machine.start(by_age(HOUR_MS));
+        assert_eq!(log.producer_count(), 41, "step {step}");
+        if is_complete {
+            result.unwrap();
+            break;
+        }
+    }
+}
+
+#[sim::test]
 fn clients_can_delete_records_up_to_the_high_watermark_except_in_compacted_topics() {
     let mut machine = Machine::new();
     let (dir, log) = machine.start(small_segments());
