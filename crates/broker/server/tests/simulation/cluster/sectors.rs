@@ -127,7 +127,8 @@ impl Cluster<'_> {
         let is_compacted = topic != TOPIC || self.layout.features.cleanup.is_compacted;
         // A move can leave a compacted log without the spare replica that a new copy needs.
         let lacks_spare = is_compacted && self.layout.changes.moves_replicas;
-        let may_resemble_gap = is_compacted && matches!(&kind, Kind::Flip(field) if *field == OFFSET);
+        let flips_offset = matches!(&kind, Kind::Flip(field) if *field == OFFSET);
+        let may_resemble_gap = is_compacted && flips_offset;
         if lacks_spare || may_resemble_gap || !self.layout.is_replaceable(node.id) {
             return None;
         }
@@ -136,6 +137,9 @@ impl Cluster<'_> {
         let whole = read(node, &path)?;
         let (stored, mut damaged) = (headers(&whole), whole.clone());
         kind.apply(&mut damaged, &often_last(&stored, random)?.1, random);
+        if flips_offset && self.layout.witness == Some(node.id) && moves_into_gap(&path, &stored[0].0, &damaged) {
+            return None;
+        }
         let hit = Vec::from_iter(stored.iter().filter(|(_, at)| whole[at.clone()] != damaged[at.clone()]));
         let (first, last) = (hit.first()?, hit.last()?);
         let is_survived = self.is_known_durable(node, &path, &first.0) && self.is_replicated(node, &path, &last.0);
@@ -164,6 +168,13 @@ impl Cluster<'_> {
         let others = self.nodes.iter().filter(|other| other.id != node.id && self.layout.witness != Some(other.id));
         others.filter(has_copy).count() + 1 >= self.layout.replicas()
     }
+}
+
+/// Whether damage has moved the first batch of a segment into the gap before it, so that the order stays valid.
+fn moves_into_gap(segment: &Path, first: &BatchHeader, damaged: &[u8]) -> bool {
+    let base_offset = segment.file_name().and_then(|name| names::offset_in(name.to_str()?, names::LOG));
+    let gap = base_offset.expect("the name of a segment has its offset")..first.base_offset;
+    BatchHeader::parse(damaged).is_ok_and(|moved| gap.contains(&moved.base_offset))
 }
 
 fn often_last<'a, T>(items: &'a [T], random: &SeededRandom) -> Option<&'a T> {
