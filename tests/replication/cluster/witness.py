@@ -149,6 +149,7 @@ def damaged_broker(cluster):
     expect_exit(scrub(topic), 1, "Broker 2 may have the last copy")
     cluster.start()
     cluster.until(lambda: scrub(topic)[0] == 0, "the replica is whole")
+    expect_exit(scrub(topic, "--status"), 0, "This omits the witness")
     topic.check_values(VALUES)
 
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use client::{ClientError, Cluster, ReportKind};
 use diagnostics::{DamagedReplica, RepairState, ScrubAction, ScrubQuery, ScrubReport};
+use metadata::WITNESS_VERSION;
 use protocol::ErrorCode;
 use serde::Serialize;
 use tokio::time::sleep;
@@ -59,11 +60,14 @@ struct Summary {
     damaged: Vec<DamagedReplica>,
     /// The reason for each broker that has not checked all its replicas.
     omitted: BTreeMap<i32, String>,
+    /// Whether the cluster has a witness. It serves no clients, so the command cannot ask it.
+    omits_witness: bool,
 }
 
 struct Survey<'a> {
     args: &'a ScrubArgs,
     cluster: Cluster,
+    has_witness: bool,
     /// The number of selected replicas on each broker.
     replicas: BTreeMap<i32, usize>,
     /// The broker epoch in the first answer of each broker. `None` if there was no answer, so that the check has not started.
@@ -122,7 +126,9 @@ impl Survey<'_> {
                 args.brokers.words().join(" ")
             )));
         }
-        Ok(Survey { args, cluster, replicas, epochs: BTreeMap::new() })
+        let features = cluster.describe_features().await?.features;
+        let has_witness = features.iter().any(|feature| feature.name == WITNESS_VERSION && feature.level > 0);
+        Ok(Survey { args, cluster, has_witness, replicas, epochs: BTreeMap::new() })
     }
 
     async fn follow(&mut self, action: ScrubAction) -> Result<Summary, Failure> {
@@ -144,7 +150,7 @@ impl Survey<'_> {
 
     async fn ask(&mut self, action: ScrubAction) -> Result<Summary, Failure> {
         let query = ScrubQuery { action, topic: self.args.topic.clone(), partition: self.args.partition };
-        let mut summary = Summary::default();
+        let mut summary = Summary { omits_witness: self.has_witness, ..Summary::default() };
         for (broker, replicas) in self.replicas.clone() {
             let answer = report(&mut self.cluster, broker, &query).await;
             let epoch = answer.as_ref().ok().and_then(|report| Some(report.as_ref()?.broker_epoch));

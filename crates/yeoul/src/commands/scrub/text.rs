@@ -54,6 +54,9 @@ pub fn summary(summary: &Summary, is_status: bool, connection: &[String]) -> Str
     let omission =
         |(broker, reason)| format!("This omits replicas of broker {broker}, because {reason}. See `yeoul status`.\n");
     text.extend(summary.omitted.iter().map(omission));
+    if summary.omits_witness {
+        text += "This omits the witness, which checks its records by itself. `yeoul status` shows its findings.\n";
+    }
     text
 }
 
