@@ -89,13 +89,10 @@ impl LogSegments {
     ) -> Result<(), ReplaceError> {
         assert!(self.rewrite.is(RewriteState::Running), "{} replaces segments outside a rewrite", self.state.id);
         let mut locked = self.lock();
-        if self.is_truncated_since(version) {
+        if !self.is_current(version) {
             return Err(ReplaceError::Outdated);
         }
         let position = self.position_for(replacement).ok_or(ReplaceError::Outdated)?;
-        if !self.state.status.is_open() {
-            return Err(ReplaceError::Outdated);
-        }
         let sealed = self.sealed_for(new, replacement);
         locked.swap_in(position, new, sealed)?;
         if let Replacement::Repaired { place, .. } = replacement {
@@ -108,9 +105,7 @@ impl LogSegments {
     fn position_for(&self, replacement: &Replacement<'_>) -> Option<Range<usize>> {
         match replacement {
             Replacement::Compacted { originals, .. } => {
-                let position = self.position_of(originals)?;
-                let is_wanted = self.state.config.load().compacted && !self.state.offsets.is_truncating();
-                is_wanted.then_some(position)
+                self.position_of(originals).filter(|_| self.state.config.load().compacted)
             }
             Replacement::Erased { original }
             | Replacement::Repaired { place: RepairPlace::InsteadOf(original), .. } => {

@@ -22,8 +22,9 @@ pub(in crate::log) fn unflushed_ends(entries: &[DirEntry]) -> impl Iterator<Item
 impl LogSegments {
     /// Takes over the marks among the files that a start has found, and removes the outdated ones.
     pub(in crate::log) fn load_marks(&self, entries: &[DirEntry]) -> Result<(), StorageError> {
-        self.lock().destage.unflushed_ends = unflushed_ends(entries).collect();
-        self.lock().remove_marks(self.state.offsets.recovery_point())
+        let mut locked = self.lock();
+        locked.destage.unflushed_ends = unflushed_ends(entries).collect();
+        locked.remove_marks(self.state.offsets.recovery_point())
     }
 }
 
