@@ -22,6 +22,8 @@ pub const PRODUCER_SNAPSHOT: &str = ".snapshot";
 pub const BASE_PRODUCER_SNAPSHOT: &str = ".seed";
 /// Suffix of an empty file: the segment that ends at its offset may not be flushed. Apache Kafka ignores it.
 pub const UNFLUSHED: &str = ".unflushed";
+/// Suffix of a mark: the segments below its offset are being deleted. Apache Kafka ignores it.
+pub const DELETION_MARK: &str = ".deletion";
 /// Suffix of a snapshot of the metadata log.
 pub const CHECKPOINT: &str = ".checkpoint";
 /// Additional suffix of an incomplete file that compaction writes.

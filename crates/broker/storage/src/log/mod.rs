@@ -56,7 +56,7 @@ pub use retention::{DeletionRefusal, RetentionRules, SegmentPart};
 pub use segments::LogSegments;
 pub(crate) use segments::{
     BOUNDARY_OFFSETS, Inactive, LogVersion, PinnedSegment, RepairPlace, ReplaceError, Replacement, RewriteState,
-    finish_replacement,
+    finish_deletion, finish_replacement,
 };
 pub use state::{CompactionRules, DECOMPRESSED_BYTES_MAX, LogConfig};
 pub(crate) use truncate::Truncation;

@@ -88,20 +88,4 @@ impl Log {
             .open(&snapshot_path(self.segments.partition_dir(), offset), host::OpenMode::ReadWrite);
         true
     }
-
-    /// Restores the missing snapshots of the segments below an offset, because a crash during their deletion can leave
-    /// any of them as the first one. A failure must not prevent the deletion, which may be the only way to free space.
-    pub(in crate::log) fn restore_snapshots_below(&self, offset: i64) {
-        let bases = Vec::from_iter(self.segments.base_offsets().into_iter().skip(1).take_while(|base| *base < offset));
-        // A replay from a damaged snapshot would give up the history, although the snapshot at `offset` has it.
-        if bases.is_empty() || self.segments.has_lost_first_snapshot() {
-            return;
-        }
-        for base in bases {
-            if let Err(error) = self.keep_producers_at(base) {
-                tracing::debug!(log = %self.state.id, base, %error, "cannot restore the snapshot of a deleted segment");
-                return;
-            }
-        }
-    }
 }

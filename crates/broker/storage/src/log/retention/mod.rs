@@ -95,14 +95,11 @@ impl Log {
     /// Removes segments below the log start offset from the log, and returns their number. Deletes their files after
     /// `file.delete.delay.ms`, so that readers can finish.
     pub(crate) fn drop_segments_below_start(&self) -> Result<usize, StorageError> {
-        let first_kept = self.segments.first_needed_offset();
+        let Some(first_kept) = self.segments.first_needed_offset() else { return Ok(0) };
         let has_producers = self.producer_count() > 0;
-        if has_producers && let Some(base) = first_kept {
-            // DeleteRecords and followers raise the start without a snapshot.
-            if !self.reserve_snapshot(base) {
-                return Ok(0);
-            }
-            self.restore_snapshots_below(base);
+        // DeleteRecords and followers raise the start without a snapshot.
+        if has_producers && !self.reserve_snapshot(first_kept) {
+            return Ok(0);
         }
         self.segments.delete_below_start(first_kept, has_producers)
     }

@@ -77,28 +77,30 @@ impl LogSegments {
     /// Removes the segments before `first_kept` that end at or below the log start offset, and returns their number.
     pub(in crate::log) fn delete_below_start(
         &self,
-        first_kept: Option<i64>,
+        first_kept: i64,
         has_producers: bool,
     ) -> Result<usize, StorageError> {
         let mut locked = self.lock();
         let mut removed = self.below_start();
         // The start can have passed the reserved snapshot meanwhile.
-        removed.retain(|segment| first_kept.is_some_and(|base| segment.base_offset() < base));
+        removed.retain(|segment| segment.base_offset() < first_kept);
         if removed.is_empty() || self.state.status.is_deleted() {
             return Ok(0);
         }
-        if has_producers {
-            // A crash can leave any of them as the first segment. An empty file lets that start notice the loss.
-            for index in 1..removed.len() {
-                self.sync_snapshot(index, OpenMode::ReadWrite)?;
-            }
-        }
-        self.sync_snapshot(removed.len(), OpenMode::Existing)?;
+        // Compaction or a truncation can have changed the segments since the choice of `first_kept`.
+        let next_base = self.list.read()[removed.len()].base_offset();
+        self.sync_snapshot(next_base)?;
+        let needs_mark = has_producers && removed.len() > 1;
+        let mark = if needs_mark { Some(self.mark_deletion(&removed[0], next_base)?) } else { None };
         let mut files = Vec::new();
         for segment in &removed {
             self.mark_deleted(segment, &mut files)?;
         }
         self.sync_partition_dir()?;
+        if let Some(mark) = mark {
+            // After a failure, the next start removes it.
+            let _ = self.partition_dir.disk.remove_file(&mark);
+        }
         let mut list = self.list.write();
         assert!(removed.len() < list.len(), "retention deletes the active segment of {}", self.state.id);
         list.drain(..removed.len());
@@ -118,11 +120,10 @@ impl LogSegments {
         segments[..count].to_vec()
     }
 
-    /// Flushes the producer snapshot of the segment with this index. It cannot be rebuilt after the older records are deleted.
-    fn sync_snapshot(&self, index: usize, mode: OpenMode) -> Result<(), StorageError> {
-        let Some(segment) = self.list.read().get(index).cloned() else { return Ok(()) };
-        let path = snapshot_path(&self.partition_dir, segment.base_offset());
-        let synced = match self.partition_dir.disk.open(&path, mode) {
+    /// Flushes the producer snapshot of a segment. It cannot be rebuilt after the older records are deleted.
+    fn sync_snapshot(&self, base_offset: i64) -> Result<(), StorageError> {
+        let path = snapshot_path(&self.partition_dir, base_offset);
+        let synced = match self.partition_dir.disk.open(&path, OpenMode::Existing) {
             Err(error) if error.kind() == io::ErrorKind::NotFound || is_full(error.kind()) => return Ok(()),
             opened => opened.and_then(|file| file.sync_data()),
         };

@@ -8,7 +8,7 @@
 //! | `roll` | end the active segment, and begin the next |
 //! | `flush` | flush the files, and advance the recovery point |
 //! | `truncate`, `rewind` | remove the newest batches: for good, or to write them again after a failed flush |
-//! | `delete` | remove the oldest segments |
+//! | `delete`, `deletion_mark` | remove the oldest segments, and finish that after a crash |
 //! | `replace`, `swap` | put a rewritten segment in the place of others: the checks, and the renames |
 //! | `version` | tell work without the lock whether it is outdated |
 //! | `corrupt_ranges` | remember damage, and refuse to read it |
@@ -16,6 +16,7 @@
 
 mod corrupt_ranges;
 mod delete;
+mod deletion_mark;
 mod destage;
 mod epochs;
 mod flush;
@@ -40,6 +41,7 @@ use std::sync::Arc;
 use host::threads::{Mutex, MutexGuard, RwLock};
 
 pub(super) use delete::{RetentionFacts, Unwritten};
+pub(crate) use deletion_mark::finish_deletion;
 pub(crate) use gaps::BOUNDARY_OFFSETS;
 pub(super) use gaps::crosses_boundary;
 pub(crate) use list::Inactive;

@@ -119,7 +119,7 @@ fn finish_replacements(
 }
 
 /// Removes files and flushes the directory.
-fn remove(partition_dir: &PartitionDir, names: impl Iterator<Item = String>) -> Result<(), StorageError> {
+pub(super) fn remove(partition_dir: &PartitionDir, names: impl Iterator<Item = String>) -> Result<(), StorageError> {
     let mut names = names.peekable();
     if names.peek().is_none() {
         return Ok(());
@@ -130,7 +130,7 @@ fn remove(partition_dir: &PartitionDir, names: impl Iterator<Item = String>) -> 
         .map_err(|source| StorageError::io(&partition_dir.path, source))
 }
 
-fn offset_of(name: &str) -> Option<i64> {
+pub(super) fn offset_of(name: &str) -> Option<i64> {
     SEGMENT_FILES.iter().find_map(|suffix| names::offset_in(name, suffix))
 }
 

@@ -45,6 +45,7 @@ impl LogSegments {
         self.version.count_replacement(&locked.destage);
         locked.truncate_snapshots(-1)?;
         locked.remove_segments_above(-1)?;
+        self.remove_deletion_marks()?;
         // A rewrite reports its interruption only after it has released the file lock.
         if !self.rewrite.is(RewriteState::Idle) {
             discard_replacement(&self.partition_dir)?;

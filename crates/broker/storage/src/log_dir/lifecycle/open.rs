@@ -20,7 +20,7 @@ use crate::files::{
     FileError, TopicIdPartition, TopicPartition, clean_shutdown, names, partition_metadata, store_whole,
 };
 use crate::journal::{self, FoundJournal, JournalParts, ReadEntry};
-use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules, finish_replacement};
+use crate::log::{Log, LogConfig, LogFiles, Replay, RetentionRules, finish_deletion, finish_replacement};
 use crate::log_dir::destage::destager::Destager;
 use crate::log_dir::partitions::delete;
 use crate::log_dir::partitions::futures::copied_partition;
@@ -273,6 +273,9 @@ impl LogDir {
         let list = || disk.list(&dir).map_err(|source| StorageError::io(&dir, source));
         let mut entries = list()?;
         if finish_replacement(&self.context.host.disk, &dir, &entries)? {
+            entries = list()?;
+        }
+        if finish_deletion(&self.context.host.disk, &dir, &entries)? {
             entries = list()?;
         }
         let known_id = self.load_topic_id(&dir, &partition, opening)?;

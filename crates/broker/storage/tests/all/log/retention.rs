@@ -340,8 +340,8 @@ fn no_start_hides_a_lowered_timestamp_behind_a_new_time_index() {
     }
 }
 
-/// Returns a log with 41 producers and no snapshot. Only the last batch has not expired.
-fn without_snapshots(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
+/// Returns a log with 41 producers. Only the last batch has not expired.
+fn with_producers(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
     machine.disk.set_size_bytes(Some(64 << 20));
     let (dir, log) = machine.start(by_age(HOUR_MS));
     let batch = |producer_id, timestamp| {
@@ -353,11 +353,21 @@ fn without_snapshots(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
     }
     append(&log, batch(40, NOW_MS));
     dir.checkpoint().expect("the disk has space");
-    // A crash can lose them, because they are not flushed.
-    machine
-        .files(".snapshot")
-        .iter()
-        .for_each(|name| machine.disk.remove_file(&log.dir().join(name)).expect("it exists"));
+    (dir, log)
+}
+
+/// A crash can lose snapshots, because they are not flushed.
+fn remove_snapshots(machine: &Machine, log: &Log, kept: Option<&str>) {
+    for name in machine.files(".snapshot") {
+        if kept != Some(name.as_str()) {
+            machine.disk.remove_file(&log.dir().join(name)).expect("it exists");
+        }
+    }
+}
+
+fn without_snapshots(machine: &mut Machine) -> (Arc<LogDir>, Arc<Log>) {
+    let (dir, log) = with_producers(machine);
+    remove_snapshots(machine, &log, None);
     (dir, log)
 }
 
@@ -398,12 +408,27 @@ fn retention_restores_the_snapshot_that_replaces_its_segments_even_on_a_full_dis
 
 #[sim::test]
 fn a_power_failure_at_any_step_of_a_deletion_on_a_full_disk_keeps_the_producers_of_segments_without_snapshots() {
+    interrupt_each_step_of_a_deletion(without_snapshots);
+}
+
+#[sim::test]
+fn a_power_failure_at_any_step_of_a_deletion_keeps_the_producers_when_the_reserve_is_used_up() {
+    interrupt_each_step_of_a_deletion(|machine| {
+        let (dir, log) = with_producers(machine);
+        let kept = machine.files(".log").pop().map(|name| name.replace(".log", ".snapshot"));
+        remove_snapshots(machine, &log, kept.as_deref());
+        machine.disk.remove_file(&Path::new(DIR).join("yeoul.reserve")).expect("it exists");
+        (dir, log)
+    });
+}
+
+fn interrupt_each_step_of_a_deletion(prepare: impl Fn(&mut Machine) -> (Arc<LogDir>, Arc<Log>)) {
     for step in 0.. {
         let mut machine = Machine::new();
-        let (dir, log) = without_snapshots(&mut machine);
+        let (dir, log) = prepare(&mut machine);
         // A full disk keeps the stored recovery point from rising.
         let checkpoint = Path::new(DIR).join(storage::files::offset_checkpoint::RECOVERY_POINT);
-        storage::files::store_whole(&machine.disk, &checkpoint, b"0\n1\nt 0 0\n").unwrap();
+        storage::files::store_whole(&machine.disk, &checkpoint, b"0\n1\nt 0 0\n").expect("the disk has space");
         fill_disk(&machine);
         machine.disk.cut_power_after(step, 100);
         let result = log.advance_log_start(40);
@@ -413,8 +438,10 @@ fn a_power_failure_at_any_step_of_a_deletion_on_a_full_disk_keeps_the_producers_
         machine.disk.set_size_bytes(None);
         let (_dir, log) = machine.start(by_age(HOUR_MS));
         assert_eq!(log.producer_count(), 41, "step {step}");
+        assert!(machine.files(".deletion").is_empty(), "step {step}");
         if is_complete {
-            result.unwrap();
+            result.expect("a deletion works on a full disk");
+            assert_eq!(machine.files(".log").len(), 1);
             break;
         }
     }
