@@ -12,7 +12,7 @@ use super::clean::Cleaning;
 use super::{Cleaned, CleanerSettings, UnreadableBatches};
 use crate::error::StorageError;
 use crate::files::TopicIdPartition;
-use crate::log::{Log, LogVersion, RewriteState};
+use crate::log::{Log, LogVersion};
 use crate::log_dir::LogDir;
 use crate::pacing::Throttle;
 use crate::rewrite::{RewriteError, SegmentRewrite};
@@ -161,7 +161,7 @@ impl Cleaner {
         let now_ms = self.host.clock.now_ms();
         let mut state = self.state.lock();
         let is_free = |log: &Log| {
-            if !log.segments().rewrite_slot().is(RewriteState::Idle) || state.in_progress.contains(log.id()) {
+            if log.segments().rewrite_slot().is_taken() || state.in_progress.contains(log.id()) {
                 return false;
             }
             state.uncleanable.get(log.id()).is_none_or(|failed| !failed.applies_to(log))

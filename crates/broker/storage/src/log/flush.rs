@@ -37,6 +37,8 @@ impl Log {
     pub(crate) fn finish(&self) -> Result<(), StorageError> {
         // The next start must recover a log whose truncation has failed.
         self.state.check_not_truncating()?;
+        // A move opens these files again, as a log that does not know the swap.
+        self.segments.complete_swap()?;
         if self.segments.count() == 0 {
             return self.segments.finish_empty();
         }

@@ -55,8 +55,8 @@ pub(crate) use retention::RetentionPlan;
 pub use retention::{DeletionRefusal, RetentionRules, SegmentPart};
 pub use segments::LogSegments;
 pub(crate) use segments::{
-    BOUNDARY_OFFSETS, Inactive, LogVersion, PinnedSegment, RepairPlace, ReplaceError, Replacement, RewriteState,
-    finish_deletion, finish_replacement,
+    BOUNDARY_OFFSETS, Inactive, LogVersion, PinnedSegment, RepairPlace, ReplaceError, Replacement, finish_deletion,
+    finish_replacement,
 };
 pub use state::{CompactionRules, DECOMPRESSED_BYTES_MAX, LogConfig};
 pub(crate) use truncate::Truncation;

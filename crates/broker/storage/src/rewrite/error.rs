@@ -34,7 +34,7 @@ pub(crate) enum RewriteError {
         /// Base offset of the segment.
         segment: i64,
     },
-    /// The disk has failed among the renames of a commit. The next start completes or reverts them.
+    /// The disk has failed among the renames of a commit. The next rewrite continues them first.
     #[error("cannot replace segments: {0}")]
     Interrupted(StorageError),
     /// The disk is full or failed.
@@ -46,7 +46,8 @@ impl RewriteError {
     /// Returns whether another attempt would fail too.
     pub(crate) fn is_lasting(&self) -> bool {
         match self {
-            RewriteError::Unreadable { .. } | RewriteError::TooLarge { .. } | RewriteError::Interrupted(_) => true,
+            RewriteError::Unreadable { .. } | RewriteError::TooLarge { .. } => true,
+            RewriteError::Interrupted(error) => !error.is_disk_full(),
             RewriteError::Storage(StorageError::Segment(error)) => {
                 !matches!(**error, SegmentError::Io { .. } | SegmentError::Index(FileError::Io { .. }))
             }

@@ -22,7 +22,7 @@
 mod error;
 mod output;
 
-use std::io;
+use std::sync::Arc;
 
 use protocol::records::BatchHeader;
 
@@ -30,7 +30,7 @@ pub(crate) use error::RewriteError;
 pub(crate) use output::{OnProgress, Output};
 
 use crate::error::StorageError;
-use crate::log::{Log, LogVersion, ReplaceError, Replacement, RewriteState};
+use crate::log::{Log, LogVersion, ReplaceError, Replacement};
 use crate::log_dir::LogDir;
 use crate::segment::{Findings, Segment};
 
@@ -43,7 +43,7 @@ pub(crate) struct SegmentRewrite<'a> {
 }
 
 impl<'a> SegmentRewrite<'a> {
-    /// Runs `work` as the only rewrite of the log. Fails with `Canceled` if another one is running or was interrupted.
+    /// Runs `work` as the only rewrite of the log. Fails with `Canceled` if another one is running.
     pub(crate) fn run<T>(
         dir: &'a LogDir,
         log: &'a Log,
@@ -54,11 +54,9 @@ impl<'a> SegmentRewrite<'a> {
         if !slot.try_take() {
             return Err(RewriteError::Canceled);
         }
-        let result = work(&SegmentRewrite { dir, log, version });
-        match result {
-            Err(RewriteError::Interrupted(_)) => slot.release(RewriteState::Interrupted),
-            _ => slot.release(RewriteState::Idle),
-        }
+        let completed = log.segments().complete_swap().map_err(RewriteError::Interrupted);
+        let result = completed.and_then(|()| work(&SegmentRewrite { dir, log, version }));
+        slot.release();
         result
     }
 
@@ -73,10 +71,6 @@ impl<'a> SegmentRewrite<'a> {
         let _shutdown = dir.delay_shutdown();
         match SegmentRewrite::run(dir, log, version, work) {
             Ok(result) => Ok(Some(result)),
-            Err(RewriteError::Canceled) if log.segments().rewrite_slot().is(RewriteState::Interrupted) => {
-                let reason = io::Error::other("an earlier replacement has failed. Restart the broker");
-                Err(StorageError::io(log.dir(), reason))
-            }
             Err(RewriteError::Canceled) => Ok(None),
             Err(RewriteError::Interrupted(error)) => {
                 log.handle_disk_error(&error);
@@ -115,7 +109,7 @@ impl<'a> SegmentRewrite<'a> {
         &self,
         base_offset: i64,
         fill: impl FnOnce(&mut Output) -> Result<T, RewriteError>,
-    ) -> Result<(Segment, T), RewriteError> {
+    ) -> Result<(Arc<Segment>, T), RewriteError> {
         let index_interval_bytes = self.log.config().index_interval_bytes;
         let mut output = Output::create(self.log.segments().partition_dir(), base_offset, index_interval_bytes)?;
         let filled = fill(&mut output);
@@ -123,14 +117,14 @@ impl<'a> SegmentRewrite<'a> {
         if filled.is_err() {
             new.remove_files();
         }
-        Ok((new, filled?))
+        Ok((Arc::new(new), filled?))
     }
 
     /// Puts a written segment into the log, or removes its files. Fails with `Canceled` if the log has changed.
-    pub(crate) fn commit(&self, new: &Segment, replacement: &Replacement<'_>) -> Result<(), RewriteError> {
+    pub(crate) fn commit(&self, new: &Arc<Segment>, replacement: &Replacement<'_>) -> Result<(), RewriteError> {
         let replaced = self.log.segments().replace(self.version, new, replacement);
         match replaced {
-            // After an interruption, the new files can be the only copy. The next start needs them.
+            // After an interruption, the new files can be the only copy.
             Ok(()) | Err(ReplaceError::Interrupted(_)) => {}
             Err(ReplaceError::Outdated | ReplaceError::Storage(_)) => new.remove_files(),
         }

@@ -64,6 +64,10 @@ impl Segment {
         }
     }
 
+    pub(crate) fn file_state(&self) -> FileState {
+        *self.file_state.read()
+    }
+
     /// Returns the path of the file with this suffix.
     pub fn path(&self, suffix: &str) -> PathBuf {
         self.path_in(*self.file_state.read(), suffix)
@@ -81,9 +85,12 @@ impl Segment {
         self.partition_dir.disk.open(&self.path_in(*file_state, suffix), mode)
     }
 
-    /// Renames the files. The caller must flush the directory. If this fails, some files may be renamed already.
+    /// Renames the files. The caller must flush the directory. After an error, another call renames the rest.
     pub(crate) fn rename_files(&self, to: FileState) -> Result<(), SegmentError> {
         let mut file_state = self.file_state.write();
+        if *file_state == to {
+            return Ok(());
+        }
         let mut files = names::SEGMENT_FILES;
         // The log file gets the suffix `.swap` last and loses it first, so that its name tells whether all files are complete.
         if *file_state != FileState::Swap {
@@ -91,8 +98,10 @@ impl Segment {
         }
         for suffix in files {
             let renamed = self.partition_dir.disk.rename(&self.path_in(*file_state, suffix), &self.path_in(to, suffix));
+            // No original may give way to a segment without a log file.
+            let is_required = to == FileState::Swap && suffix == names::LOG;
             match renamed {
-                Err(error) if error.kind() == io::ErrorKind::NotFound && suffix != names::LOG => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound && !is_required => {}
                 renamed => {
                     renamed.map_err(|source| SegmentError::Io { path: self.path_in(*file_state, suffix), source })?
                 }

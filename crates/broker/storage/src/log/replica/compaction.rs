@@ -40,12 +40,15 @@ impl Log {
     /// interrupted cleaning, nor gaps that this log has copied from a leader or from another log directory.
     ///
     /// # Errors
-    /// A disk error if the operating system cannot read a segment. A damaged batch is no error: the result is `true`.
+    /// A disk error if the operating system cannot read or rename a segment. A damaged batch is no error: the result
+    /// is `true`.
     pub fn truncation_loses_keys(&self, offset: i64) -> Result<bool, StorageError> {
         let committed_end = self.high_watermark().max(self.state.context.cleaned_offset(self.id()).unwrap_or(0));
         if offset >= committed_end || !self.segments.may_be_compacted() {
             return Ok(false);
         }
+        // The truncation would complete the swap, which can add gaps.
+        self.segments.complete_swap().inspect_err(|error| self.handle_disk_error(error))?;
         match self.has_gap_below(offset).inspect_err(|error| self.handle_disk_error(error)) {
             // A new copy also replaces damaged records. Another error, such as too many open files, proves nothing.
             Err(error) if error.disk_error().is_none() => Ok(true),

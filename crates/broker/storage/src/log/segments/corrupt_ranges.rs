@@ -10,7 +10,6 @@ use protocol::records::BatchError;
 
 use super::LogSegments;
 use super::gaps::BOUNDARY_OFFSETS;
-use super::replace::RewriteState;
 use super::version::LogVersion;
 use crate::error::StorageError;
 use crate::files::names;
@@ -210,7 +209,7 @@ impl LogSegments {
             return false;
         }
         let lowered = self.lower_cleaned_offset(segment.base_offset());
-        self.rewrite.release(RewriteState::Idle);
+        self.rewrite.release();
         lowered.is_ok()
     }
 }

@@ -81,6 +81,9 @@ impl LogSegments {
         has_producers: bool,
     ) -> Result<usize, StorageError> {
         let mut locked = self.lock();
+        if !self.below_start().is_empty() {
+            locked.complete_swap()?;
+        }
         let mut removed = self.below_start();
         // The start can have passed the reserved snapshot meanwhile.
         removed.retain(|segment| segment.base_offset() < first_kept);

@@ -45,7 +45,7 @@ pub(crate) use deletion_mark::finish_deletion;
 pub(crate) use gaps::BOUNDARY_OFFSETS;
 pub(super) use gaps::crosses_boundary;
 pub(crate) use list::Inactive;
-pub(crate) use replace::{RepairPlace, ReplaceError, Replacement, RewriteState};
+pub(crate) use replace::{RepairPlace, ReplaceError, Replacement};
 pub(super) use snapshots::{remove_snapshots_above, snapshot_offsets, snapshot_path};
 pub(crate) use swap::finish_replacement;
 pub(crate) use transaction_indexes::PinnedSegment;
@@ -56,7 +56,7 @@ use super::state::LogState;
 use crate::files::leader_epochs::EpochStart;
 use crate::segment::{PartitionDir, Segment};
 use list::are_ascending;
-use replace::RewriteSlot;
+use replace::{RewriteSlot, Swap};
 use version::VersionCounters;
 
 /// The segments of a [`Log`](crate::Log), with the other files in the directory of its partition.
@@ -109,6 +109,8 @@ pub(in crate::log) struct DestageState {
     unlocked_flush: Option<Arc<Mutex<Option<io::ErrorKind>>>>,
     /// A failed write can have left whole batches after the end of the active segment.
     has_failed_write: bool,
+    /// A swap whose renames have failed. The list still has its originals, and must keep them in their positions.
+    unfinished_swap: Option<Swap>,
     /// Offsets of the last two producer snapshots that do not belong to a segment.
     kept_snapshots: [Option<i64>; 2],
 }

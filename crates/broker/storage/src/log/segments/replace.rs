@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use host::OpenMode;
 
@@ -40,37 +40,38 @@ pub(crate) enum ReplaceError {
     Outdated,
     /// The disk has failed, or the new segment does not fit between its neighbors. No file was renamed.
     Storage(StorageError),
-    /// The disk has failed among the renames. The next start completes or reverts them.
+    /// The disk has failed among the renames. [`LogSegments::complete_swap`] continues them.
     Interrupted(StorageError),
 }
 
-/// Whether a log can begin a rewrite. Only one runs at a time, because all use the same names for their files.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RewriteState {
-    Idle = 0,
-    Running,
-    /// A replacement was [interrupted](ReplaceError::Interrupted). The next start needs its files.
-    Interrupted,
+/// A replacement that has passed its checks.
+pub(super) struct Swap {
+    /// The place of `originals` in the list.
+    position: Range<usize>,
+    originals: Vec<Arc<Segment>>,
+    new: Arc<Segment>,
+    /// Readers use the files of `new` through this segment.
+    sealed: Segment,
+    is_repair: bool,
 }
 
-/// The current [`RewriteState`].
+/// Whether a rewrite is running. Only one runs at a time, because all use the same names for their files.
 #[derive(Default)]
-pub(crate) struct RewriteSlot(AtomicU8);
+pub(crate) struct RewriteSlot(AtomicBool);
 
 impl RewriteSlot {
-    pub(crate) fn is(&self, state: RewriteState) -> bool {
-        self.0.load(Ordering::Acquire) == state as u8
+    pub(crate) fn is_taken(&self) -> bool {
+        self.0.load(Ordering::Acquire)
     }
 
-    /// Returns whether the slot was idle. The caller must then [`release`](Self::release) it.
+    /// Returns whether the slot was free. The caller must then [`release`](Self::release) it.
     pub(crate) fn try_take(&self) -> bool {
-        let idle = RewriteState::Idle as u8;
-        self.0.compare_exchange(idle, RewriteState::Running as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
+        !self.0.swap(true, Ordering::AcqRel)
     }
 
-    pub(crate) fn release(&self, next: RewriteState) {
-        assert!(self.is(RewriteState::Running), "a rewrite ends that has not begun");
-        self.0.store(next as u8, Ordering::Release);
+    pub(crate) fn release(&self) {
+        assert!(self.is_taken(), "a rewrite ends that has not begun");
+        self.0.store(false, Ordering::Release);
     }
 }
 
@@ -84,21 +85,28 @@ impl LogSegments {
     pub(crate) fn replace(
         &self,
         version: LogVersion,
-        new: &Segment,
+        new: &Arc<Segment>,
         replacement: &Replacement<'_>,
     ) -> Result<(), ReplaceError> {
-        assert!(self.rewrite.is(RewriteState::Running), "{} replaces segments outside a rewrite", self.state.id);
+        assert!(self.rewrite.is_taken(), "{} replaces segments outside a rewrite", self.state.id);
         let mut locked = self.lock();
         if !self.is_current(version) {
             return Err(ReplaceError::Outdated);
         }
         let position = self.position_for(replacement).ok_or(ReplaceError::Outdated)?;
         let sealed = self.sealed_for(new, replacement);
-        locked.swap_in(position, new, sealed)?;
-        if let Replacement::Repaired { place, .. } = replacement {
-            self.forget_damage(place, new);
-        }
-        Ok(())
+        let originals = locked.originals_at(position.clone(), new)?;
+        sealed.take_max_timestamp_of(new);
+        new.seal().map_err(|error| ReplaceError::Storage(error.into()))?;
+        let is_repair = matches!(replacement, Replacement::Repaired { .. });
+        assert!(locked.destage.unfinished_swap.is_none(), "{} begins a second swap", self.state.id);
+        locked.destage.unfinished_swap = Some(Swap { position, originals, new: Arc::clone(new), sealed, is_repair });
+        locked.complete_swap().map_err(ReplaceError::Interrupted)
+    }
+
+    /// Completes an [interrupted](ReplaceError::Interrupted) replacement, if any. Can fail while the disk is full.
+    pub(crate) fn complete_swap(&self) -> Result<(), StorageError> {
+        self.lock().complete_swap()
     }
 
     /// Returns the part of the list to replace, which is empty for an insertion. `None` if the replacement is outdated.
@@ -140,14 +148,14 @@ impl LogSegments {
         }
     }
 
-    fn forget_damage(&self, place: &RepairPlace<'_>, new: &Segment) {
-        match place {
-            RepairPlace::InsteadOf(original) => self.remove_mark_of_damage(original.base_offset()),
-            RepairPlace::After(previous) => {
-                previous.end_at(new.base_offset());
-                self.remove_mark_of_damage(previous.base_offset());
-            }
-            RepairPlace::AtStart(_) => {}
+    /// `index` is the place of the repaired segment in the list. Without an original, it has filled a gap.
+    fn forget_damage(&self, index: usize, originals: &[Arc<Segment>], new: &Segment) {
+        let previous = self.list.read()[..index].last().cloned();
+        if let Some(original) = originals.first() {
+            self.remove_mark_of_damage(original.base_offset());
+        } else if let Some(previous) = previous {
+            previous.end_at(new.base_offset());
+            self.remove_mark_of_damage(previous.base_offset());
         }
         self.retry_rebuilds();
     }
@@ -205,13 +213,25 @@ impl LockedSegments<'_> {
         Ok(originals)
     }
 
-    /// Replaces a part of the list with the files of `new`: first on disk, then in memory. Readers then use `sealed`.
-    fn swap_in(&mut self, position: Range<usize>, new: &Segment, sealed: Segment) -> Result<(), ReplaceError> {
-        let originals = self.originals_at(position.clone(), new)?;
+    /// Completes the unfinished swap, if any: first on disk, then in memory.
+    pub(super) fn complete_swap(&mut self) -> Result<(), StorageError> {
+        // The path of a deleted log can belong to a new one.
+        if self.state.status.is_deleted() {
+            return Ok(());
+        }
+        let Some(swap) = self.destage.unfinished_swap.take() else { return Ok(()) };
+        if let Err(error) = replace_files(&self.segments.partition_dir, &swap.originals, &swap.new) {
+            self.destage.unfinished_swap = Some(swap);
+            return Err(error);
+        }
+        self.swap_in_memory(swap);
+        Ok(())
+    }
+
+    fn swap_in_memory(&mut self, swap: Swap) {
+        let Swap { position, originals, new, sealed, is_repair } = swap;
+        let index = position.start;
         let end_offset = sealed.next_offset();
-        sealed.take_max_timestamp_of(new);
-        new.seal().map_err(|error| ReplaceError::Storage(error.into()))?;
-        replace_files(&self.segments.partition_dir, &originals, new).map_err(ReplaceError::Interrupted)?;
         let mut list = self.segments.list.write();
         list.splice(position, [Arc::new(sealed)]);
         assert!(are_ascending(&list), "a rewrite has left the segments of {} out of order", self.state.id);
@@ -226,6 +246,8 @@ impl LockedSegments<'_> {
         // The tail still contains the original batches.
         self.state.evict_below(end_offset);
         self.segments.remove_later(deleted_files(&originals));
-        Ok(())
+        if is_repair {
+            self.segments.forget_damage(index, &originals, &new);
+        }
     }
 }

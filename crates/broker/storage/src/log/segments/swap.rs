@@ -9,6 +9,9 @@
 //! | 4 | the new files lose their suffix, the log file first | a start completes this step |
 //!
 //! The directory is flushed after each step except the first.
+//!
+//! A full disk can interrupt steps 2 to 4 while the log stays online. A start would complete them over any newer
+//! records. So the segments remember the swap, and complete it before a truncation, a deletion, a rewrite or a move.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,7 +22,7 @@ use crate::error::StorageError;
 use crate::files::names::{self, SEGMENT_FILES};
 use crate::segment::{FileState, PartitionDir, Segment};
 
-/// Replaces `originals` with a segment whose files are complete and flushed.
+/// Replaces `originals` with a segment whose files are complete and flushed. After an error, another call continues.
 pub(super) fn replace_files(
     partition_dir: &PartitionDir,
     originals: &[Arc<Segment>],
@@ -28,7 +31,9 @@ pub(super) fn replace_files(
     let sync = || {
         partition_dir.disk.sync_dir(&partition_dir.path).map_err(|source| StorageError::io(&partition_dir.path, source))
     };
-    cleaned.rename_files(FileState::Swap)?;
+    if cleaned.file_state() == FileState::Cleaned {
+        cleaned.rename_files(FileState::Swap)?;
+    }
     sync()?;
     originals.iter().try_for_each(|original| original.rename_files(FileState::Deleted))?;
     sync()?;
@@ -46,19 +51,6 @@ pub(crate) fn finish_replacement(disk: &Arc<dyn Disk>, dir: &Path, entries: &[Di
     let partition_dir = PartitionDir::without_topic(disk.clone(), dir.to_owned());
     finish_replacements(&partition_dir, found, entries)?;
     Ok(true)
-}
-
-/// Removes the new segment of an interrupted replacement, so that no start completes it. Step 4 can have removed its
-/// suffix, so the log must have no segments any more.
-pub(super) fn discard_replacement(partition_dir: &PartitionDir) -> Result<(), StorageError> {
-    let PartitionDir { disk, path, .. } = partition_dir;
-    let entries = disk.list(path).map_err(|source| StorageError::io(path, source))?;
-    let files = entries.into_iter().map(|entry| entry.name);
-    let of_segments = files.filter(|name| offset_of(name.trim_end_matches(names::SWAP)).is_some());
-    // A crash must not leave a log file without its indexes.
-    let (logs, indexes): (Vec<String>, Vec<String>) = of_segments.partition(|name| name.contains(names::LOG));
-    remove(partition_dir, logs.into_iter())?;
-    remove(partition_dir, indexes.into_iter())
 }
 
 /// File names that had a suffix, without it.

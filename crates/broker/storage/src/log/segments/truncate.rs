@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use super::replace::RewriteState;
-use super::swap::discard_replacement;
 use super::{LockedSegments, LogSegments};
 use crate::error::StorageError;
 use crate::files::leader_epochs::{self, LeaderEpochs};
@@ -46,10 +44,6 @@ impl LogSegments {
         locked.truncate_snapshots(-1)?;
         locked.remove_segments_above(-1)?;
         self.remove_deletion_marks()?;
-        // A rewrite reports its interruption only after it has released the file lock.
-        if !self.rewrite.is(RewriteState::Idle) {
-            discard_replacement(&self.partition_dir)?;
-        }
         // A start after a crash must not read the old epochs together with the new log start offset.
         remove_if_there(&*self.partition_dir.disk, &self.partition_dir.path.join(leader_epochs::NAME))?;
         self.sync_partition_dir()?;

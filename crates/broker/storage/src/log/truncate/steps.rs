@@ -164,7 +164,12 @@ impl Truncation {
     /// Determines the final end of the log, and makes the records below it durable.
     fn prepare(&mut self) -> Result<(), StorageError> {
         self.earlier_appends.wait()?;
-        if self.removes != Removes::Suffix {
+        if self.removes == Removes::Nothing {
+            return Ok(());
+        }
+        // A swap changes the batches that determine the new end. No further one can begin after step 1.
+        self.log.segments.complete_swap()?;
+        if self.removes == Removes::All {
             return Ok(());
         }
         let last_start = self.log.writer.lock().last_start;

@@ -36,6 +36,7 @@ impl LogDir {
     pub fn apply_retention(&self) -> Result<bool, StorageError> {
         let now_ms = self.context.host.clock.now_ms();
         let mut failures = Failures::default();
+        complete_swaps(&self.logs(), &mut failures);
         let mut planned = plan(self.logs(), now_ms, &mut failures);
         if planned.iter().any(|(_, plan)| plan.needs_flush) {
             let flushed = self.checkpoint();
@@ -76,6 +77,15 @@ impl LogDir {
             }
         }
         self.context.journal.wait_durable(last)
+    }
+}
+
+/// Otherwise, a log that nothing else changes would keep its half-renamed files.
+fn complete_swaps(logs: &[Arc<Log>], failures: &mut Failures) {
+    for log in logs {
+        if let Err(error) = log.segments().complete_swap() {
+            failures.report(log, &error, "cannot complete the replacement of segments");
+        }
     }
 }
 

@@ -380,10 +380,10 @@ fn a_log_whose_cleanings_fail_does_not_starve_the_others() {
 }
 
 /// Returns a log whose cleaning has failed among its renames. Its directory is online.
-fn with_interrupted_swap(disk: &SimDisk) -> RunningLog {
+fn with_interrupted_swap(disk: &SimDisk, kind: ErrorKind) -> RunningLog {
     let running = RunningLog::open(disk, 1, NOW_MS, settings());
     fill(&running, 0..100);
-    disk.fail_renames(".deleted", ErrorKind::StorageFull);
+    disk.fail_renames(".deleted", kind);
     assert_eq!(running.cleaner.clean_filthiest(), None);
     disk.heal();
     assert!(file_names(disk).contains(&format!("{FIRST}.swap")));
@@ -392,7 +392,8 @@ fn with_interrupted_swap(disk: &SimDisk) -> RunningLog {
 
 #[sim::test]
 fn a_new_replica_is_cleaned_although_the_former_one_was_uncleanable() {
-    let running = with_interrupted_swap(&SimDisk::new());
+    // This error counts as lasting, but not as a failure of the disk.
+    let running = with_interrupted_swap(&SimDisk::new(), ErrorKind::UnexpectedEof);
     assert!(running.dir.delete_log(&running.log.id().topic_partition()).unwrap());
     assert_eq!(add_log(&running, "t").clean_all().len(), 1);
 }
@@ -400,7 +401,7 @@ fn a_new_replica_is_cleaned_although_the_former_one_was_uncleanable() {
 #[sim::test]
 fn an_interrupted_swap_does_not_replace_the_records_that_follow_a_full_truncation() {
     let disk = SimDisk::new();
-    let running = with_interrupted_swap(&disk);
+    let running = with_interrupted_swap(&disk, ErrorKind::StorageFull);
     let leader_epoch = info().leader_epoch;
     running.log.become_follower(leader_epoch).unwrap();
     running.log.truncate_fully_and_start_at(0, leader_epoch).unwrap();

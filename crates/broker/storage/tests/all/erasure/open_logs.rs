@@ -287,3 +287,59 @@ fn an_erasure_completes_after_the_segment_of_its_record_was_deleted() {
     log.advance_log_start(END).unwrap();
     erase(&dir, &Vec::from_iter((0..END).map(entry))).unwrap();
 }
+
+/// Returns a log whose erasure of offset 1 has failed in the rename to `target`. The disk is still full.
+fn with_interrupted_swap(disk: &SimDisk, target: &str) -> (Arc<LogDir>, Arc<Log>) {
+    let (dir, log) = filled(disk);
+    disk.fail_renames(target, std::io::ErrorKind::StorageFull);
+    assert!(matches!(erase(&dir, &[entry(1)]), Err(ErasureError::DiskFull)));
+    (dir, log)
+}
+
+#[sim::test]
+fn a_replacement_that_a_full_disk_has_interrupted_restores_no_truncated_records() {
+    for is_full in [false, true] {
+        let disk = SimDisk::new();
+        let (dir, log) = with_interrupted_swap(&disk, ".deleted");
+        log.become_follower(4).unwrap();
+        let truncate = || if is_full { log.truncate_fully_and_start_at(0, 4) } else { log.truncate(3, 4) };
+        assert!(truncate().is_err());
+        disk.heal();
+        truncate().unwrap();
+        // Otherwise the start would repeat the truncation.
+        dir.checkpoint().unwrap();
+        disk.kill();
+        drop((dir, log));
+
+        let (_dir, log) = opened(&disk);
+        assert_eq!(log.log_end_offset(), if is_full { 0 } else { 3 });
+    }
+}
+
+#[sim::test]
+fn an_erasure_continues_its_renames_when_the_disk_has_space() {
+    for target in [".swap", ".log.swap", ".deleted", ".log.deleted"] {
+        let disk = SimDisk::new();
+        let (dir, log) = with_interrupted_swap(&disk, target);
+        assert!(matches!(erase(&dir, &[entry(1)]), Err(ErasureError::DiskFull)), "{target}");
+        disk.heal();
+        erase(&dir, &[entry(1)]).unwrap();
+        assert_eq!(unstored(&disk), [1], "{target}");
+        assert_eq!(unreadable(&log), [1], "{target}");
+    }
+}
+
+#[sim::test]
+fn retention_and_a_shutdown_complete_an_interrupted_swap() {
+    for is_shutdown in [false, true] {
+        let disk = SimDisk::new();
+        let (dir, _log) = with_interrupted_swap(&disk, ".deleted");
+        disk.heal();
+        if is_shutdown {
+            dir.close().unwrap();
+        } else {
+            assert!(dir.apply_retention().unwrap());
+        }
+        assert!(disk.files(".swap").is_empty());
+    }
+}
