@@ -114,6 +114,9 @@ pub(crate) struct Context<L: Member> {
     pub(crate) unopened: RwLock<HashMap<TopicPartition, UnopenedLog>>,
     /// Held while the checkpoint file of the cleaner is written.
     pub(crate) cleaned_offsets: Mutex<CleanedOffsets>,
+    /// Its readers keep all entries in the journal, and must not wait for the journal. A checkpoint is its writer while
+    /// it stores the recovery points and releases entries. Acquired before `checkpointing` and all locks of a log.
+    pub(crate) journal_pin: RwLock<()>,
     /// Held while a checkpoint file is written.
     checkpointing: Mutex<()>,
     /// The positive offsets in `replication-offset-checkpoint`.
@@ -168,6 +171,7 @@ impl<L: Member> Context<L> {
             futures: RwLock::default(),
             unopened: RwLock::default(),
             cleaned_offsets: Mutex::default(),
+            journal_pin: RwLock::new(()),
             checkpointing: Mutex::new(()),
             stored_high_watermarks: Default::default(),
             storing_high_watermarks: Mutex::new(()),

@@ -16,7 +16,12 @@ impl Member for Log {
     }
 
     fn recovery_point(&self) -> i64 {
-        Log::recovery_point(self)
+        if !self.state.offsets.is_truncating_fully() {
+            return Log::recovery_point(self);
+        }
+        // A full truncation can fail after it has removed segments, and before it has moved the offsets.
+        let segments_end = self.segments.active().map_or(0, |active| active.next_offset());
+        Log::recovery_point(self).min(segments_end.max(Log::local_log_start_offset(self)))
     }
 
     fn known_high_watermark(&self) -> i64 {

@@ -22,7 +22,11 @@
 //! - **Before step 3**, no record is removed yet. The leader reports the divergence again.
 //! - **While the journal has the entry**, a start limits the stored recovery point to the new end, repeats step 4
 //!   (`log::load::replay`), and lowers the stored high watermark. Step 4 removes the newest segment first.
-//! - **After step 6**, that repetition removes new records too. So all appends use the journal until a checkpoint
+//! - **During steps 4 and 5**, the journal has the entry, because `Context::journal_pin` delays the end of a checkpoint.
+//!   If a checkpoint releases the entry before that, step 3 repeats.
+//! - **After an error**, nothing pins the entry, so that the journal cannot fill up. The checkpoint that releases it
+//!   stores a recovery point within the remaining segments. The leader reports any remaining divergence again.
+//! - **After step 6**, a repeated step 4 removes new records too. So all appends use the journal until a checkpoint
 //!   releases the entry, and the start appends them again. Step 5 does not release it.
 
 mod apply;

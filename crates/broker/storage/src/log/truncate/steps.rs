@@ -142,20 +142,37 @@ impl Truncation {
         }
         // The cleaner must read the new records at these offsets.
         context.lower_cleaned_offsets(truncations.iter().map(|it| (it.log.id(), it.kept_end())))?;
+        Truncation::run_prepared(context, &truncations)
+    }
 
+    /// Journals, applies and finishes at least one truncation.
+    fn run_prepared(context: &Context<Log>, truncations: &[Truncation]) -> Result<(), StorageError> {
         // Step 3 holds no lock of the logs: the journal may be waiting for a checkpoint, which needs them.
-        let last_entry = context.journal.submit_all(truncations.iter().flat_map(Truncation::entries))?;
+        let entries: Vec<Entry> = truncations.iter().flat_map(Truncation::entries).collect();
+        let entry_count = entries.len() as u64;
+        let last_entry = context.journal.submit_all(entries.into_iter())?;
+        let first_entry = Lsn(last_entry.0 + 1 - entry_count);
         context.journal.wait_durable(last_entry)?;
+        let pin = context.journal_pin.read();
+        if context.journal.released() >= first_entry {
+            drop(pin);
+            // A checkpoint came first, perhaps because the journal is too small for all these entries.
+            for half in truncations.chunks(truncations.len().div_ceil(2)) {
+                Truncation::run_prepared(context, half)?;
+            }
+            return Ok(());
+        }
 
         // Step 4.
-        in_parallel(&truncations, || |truncation: &Truncation| truncation.apply(last_entry))?;
+        in_parallel(truncations, || |truncation: &Truncation| truncation.apply(last_entry))?;
 
         // Step 5. A start after a crash would take new records below the old offsets for flushed and committed.
         context.store_recovery_points()?;
         context.lower_high_watermarks()?;
+        drop(pin);
 
         // Step 6.
-        for truncation in &truncations {
+        for truncation in truncations {
             truncation.accept_appends();
         }
         Ok(())

@@ -51,6 +51,8 @@ fn sync_names(context: &Context<Log>, unsynced: bool) -> Result<(), StorageError
 }
 
 fn finish_checkpoint(context: &Context<Log>, up_to: Lsn) -> Result<(), StorageError> {
+    // A truncation between these two steps would leave neither its entry nor its lower recovery point.
+    let _unpinned = context.journal_pin.write();
     context.store_recovery_points()?;
     context.journal.release(up_to)
 }

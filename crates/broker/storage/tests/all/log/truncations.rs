@@ -6,16 +6,20 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use host::Random;
 use host::sim::{SeededRandom, SimDisk};
+use host::threads::{sleep, spawn};
+use protocol::Uuid;
 use protocol::compression::Compression;
 use protocol::records::{BatchBuilder, end_txn_marker, read_end_txn, set_base_offset_and_epoch};
 use sim::Schedule;
 use storage::files::leader_epochs::LeaderEpochs;
+use storage::files::offset_checkpoint;
 use storage::producers::Producers;
-use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions};
+use storage::{AppendError, Log, LogConfig, LogDir, LogDirOptions, TopicIdPartition};
 
 use crate::support::*;
 
@@ -406,4 +410,42 @@ fn a_start_flushes_a_truncation_that_is_only_in_the_page_cache() {
         let (_dir, log) = start();
         assert_eq!(read_all(&log, 0), acknowledged, "seed {seed}");
     }
+}
+
+#[sim::test]
+fn a_checkpoint_during_a_truncation_does_not_make_its_records_look_lost() {
+    let disk = SimDisk::new();
+    let (dir, _) = LogDir::open(host(&disk, 1), Path::new(DIR), journal_options()).unwrap();
+    let metadata = TopicIdPartition::new("__cluster_metadata", Uuid::METADATA_TOPIC_ID, 0);
+    let mut truncations = Vec::new();
+    // The other logs occupy all threads of the truncation, so that the metadata log waits with its old recovery point.
+    for log_id in (0..8).map(|partition| id("t", partition)).chain([metadata.clone()]) {
+        let log = dir.lead_log(&log_id, small_segments()).unwrap();
+        for number in 0..3 {
+            log.append(batch(number, 1, 10), info()).unwrap().pending.wait().unwrap();
+        }
+        log.become_follower(4).unwrap();
+        truncations.push((log, 1, 4));
+    }
+    dir.checkpoint().unwrap();
+
+    let segments = disk.hold_writes("/t-");
+    let truncating = dir.clone();
+    let truncation = spawn("truncation", move || truncating.truncate_logs(&truncations)).unwrap();
+    wait_until("the segments shrink", || segments.is_reached());
+    let checkpointing = dir.clone();
+    let checkpoint = spawn("checkpoint", move || drop(checkpointing.checkpoint())).unwrap();
+    // The simulated time advances only when all threads wait.
+    sleep(Duration::from_secs(1));
+    let recovery_points = disk.hold_writes(offset_checkpoint::RECOVERY_POINT);
+    drop(segments);
+    wait_until("the truncation stores the recovery points", || recovery_points.is_reached());
+    disk.kill();
+    truncation.join().unwrap().unwrap_err();
+    checkpoint.join().unwrap();
+    drop((recovery_points, dir));
+
+    let (dir, report) = open(&disk, 2).unwrap();
+    assert_eq!(report.lost_records.count(), 0);
+    assert_eq!(dir.log(&metadata.topic_partition()).unwrap().log_end_offset(), 1);
 }
