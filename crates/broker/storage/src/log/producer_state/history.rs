@@ -8,7 +8,6 @@ use host::HashSet;
 use crate::error::StorageError;
 use crate::files::producer_snapshot::{self, ProducerEntry};
 use crate::log::Log;
-use crate::log::segments::snapshot_path;
 use crate::producers::sequences_below;
 use crate::segment::PartitionDir;
 
@@ -81,11 +80,7 @@ impl Log {
             return false;
         }
         tracing::warn!(log = %self.state.id, %error, "cannot restore a producer snapshot before its records leave the disk");
-        let _ = self
-            .segments
-            .partition_dir()
-            .disk
-            .open(&snapshot_path(self.segments.partition_dir(), offset), host::OpenMode::ReadWrite);
+        self.segments.mark_snapshot_lost(offset);
         true
     }
 }

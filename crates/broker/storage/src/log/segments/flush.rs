@@ -19,6 +19,10 @@ impl LogSegments {
         while !self.state.status.is_deleted() {
             let before = self.version.load();
             let recovery_point = locked.flush_segments()?;
+            // While the lock was released, a new log can have taken the directory.
+            if self.state.status.is_deleted() {
+                break;
+            }
             // The kernel reports a lost write only once, perhaps to a thread that flushed while the lock was released.
             if !self.version.load().were_segments_truncated_since(before) && !locked.destage.must_rewind {
                 return locked.advance_recovery_point(recovery_point);
@@ -108,6 +112,10 @@ impl LockedSegments<'_> {
         let active = self.segments.active().map(|segment| segment.base_offset());
         let is_idle = std::mem::take(&mut self.destage.written_bytes) < DESTAGE_BYTES;
         for segment in self.destage.unsynced.clone() {
+            // The flush of the previous segment can have released the lock.
+            if self.state.status.is_deleted() {
+                break;
+            }
             let is_active = active == Some(segment.base_offset());
             segment.flush_indexes(!is_active)?;
             // A segment writer flushes its writes.

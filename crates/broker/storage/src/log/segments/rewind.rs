@@ -11,6 +11,10 @@ impl LogSegments {
     /// Removes the bytes of lost appends from the segments, because new records will have the same offsets.
     pub(in crate::log) fn remove_unacknowledged_writes(&self) -> Result<(), StorageError> {
         let mut locked = self.lock();
+        // A new log can have the same directory.
+        if self.state.status.is_deleted() {
+            return Ok(());
+        }
         locked.truncate_segments(i64::MAX)?;
         if locked.destage.has_failed_write { locked.discard_failed_write() } else { Ok(()) }
     }

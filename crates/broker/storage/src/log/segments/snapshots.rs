@@ -13,7 +13,7 @@ use crate::log::producer_state::{HISTORY_FILE, PendingSnapshot};
 use crate::segment::PartitionDir;
 
 impl LogSegments {
-    /// Writes snapshots, unless a truncation since `version` has outdated them.
+    /// Writes snapshots, unless a deletion, or a truncation since `version`, has outdated them.
     pub(in crate::log) fn store_snapshots(
         &self,
         snapshots: Vec<PendingSnapshot>,
@@ -21,7 +21,7 @@ impl LogSegments {
     ) -> Result<(), StorageError> {
         // While this lock is held, no truncation can remove snapshots.
         let mut locked = self.lock();
-        if self.version().was_truncated_since(version) {
+        if self.state.status.is_deleted() || self.version().was_truncated_since(version) {
             return Ok(());
         }
         // A snapshot above a running truncation would displace the one that the truncation needs.
@@ -83,6 +83,20 @@ impl LogSegments {
         }
     }
 
+    /// Creates an empty file in place of a missing snapshot, so that a start notices the loss. Ignores errors.
+    pub(in crate::log) fn mark_snapshot_lost(&self, offset: i64) {
+        let path = snapshot_path(&self.partition_dir, offset);
+        self.change_unless_deleted(|| drop(self.partition_dir.disk.open(&path, host::OpenMode::ReadWrite)));
+    }
+
+    /// After a deletion, the same paths can belong to a new log.
+    fn change_unless_deleted(&self, change: impl FnOnce()) {
+        let _locked = self.lock();
+        if !self.state.status.is_deleted() {
+            change();
+        }
+    }
+
     /// Removes expired producers from the history. A start would otherwise revive them, with outdated sequence numbers.
     pub(in crate::log) fn forget_history(&self, expired: &HashSet<i64>) -> Result<(), StorageError> {
         let (disk, path) = (&*self.partition_dir.disk, self.partition_dir.path.join(HISTORY_FILE));
@@ -126,7 +140,7 @@ impl LogSegments {
             let path = snapshot_path(&self.partition_dir, offset);
             let entries = producer_snapshot::load(disk, &path).ok().flatten().unwrap_or_default();
             if entries.iter().any(|entry| entry.current_txn_first_offset >= 0) {
-                let _ = disk.remove_file(&path);
+                self.change_unless_deleted(|| drop(disk.remove_file(&path)));
             }
         }
         let segments = self.list.read();
@@ -183,4 +197,37 @@ pub(in crate::log) fn remove_snapshots_above(partition_dir: &PartitionDir, offse
 
 pub(in crate::log) fn snapshot_path(partition_dir: &PartitionDir, offset: i64) -> PathBuf {
     partition_dir.path.join(names::of_offset(offset, names::PRODUCER_SNAPSHOT))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use host::Host;
+    use host::sim::{ManualClock, SeededRandom, SimDisk};
+    use protocol::Uuid;
+
+    use super::*;
+    use crate::producers::Producers;
+    use crate::{LogConfig, LogDir, LogDirOptions, TopicIdPartition};
+
+    #[sim::test]
+    fn a_deleted_log_leaves_no_snapshot_in_the_directory_of_a_new_log() {
+        let host = Host {
+            disk: Arc::new(SimDisk::new()),
+            clock: Arc::new(ManualClock::new(0)),
+            random: Arc::new(SeededRandom::new(1)),
+        };
+        let (dir, _) = LogDir::open(host, Path::new("/data"), LogDirOptions::default()).unwrap();
+        let create = |id: u8| dir.create_log(&TopicIdPartition::new("t", Uuid([id; 16]), 0), LogConfig::default());
+        let old = create(7).unwrap();
+        let due = vec![PendingSnapshot::at_checkpoint(5, &Producers::default())];
+        let version = old.segments().version();
+        dir.delete_log(&old.id().topic_partition()).unwrap();
+        let new = create(8).unwrap();
+
+        old.segments().store_snapshots(due, version).unwrap();
+        old.segments().mark_snapshot_lost(6);
+        assert_eq!(new.segments().snapshots_in_dir().unwrap(), Vec::<i64>::new());
+    }
 }

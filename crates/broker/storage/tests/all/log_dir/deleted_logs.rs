@@ -1,8 +1,10 @@
 //! A reader can still hold a log that was deleted. That is no failure of the disk.
 
 use host::sim::SimDisk;
-use protocol::ErrorCode;
-use storage::{OffsetSpec, ReadError, ReadLimit, ReadRequest};
+use host::threads::spawn;
+use protocol::{ErrorCode, Uuid};
+use storage::files::partition_metadata;
+use storage::{LogConfig, OffsetSpec, ReadError, ReadLimit, ReadRequest, TopicIdPartition};
 
 use crate::support::*;
 
@@ -37,4 +39,24 @@ fn a_deletion_in_the_journal_of_an_earlier_run_does_not_delete_a_new_log() {
     }
     let (dir, _) = open(&disk, 3).unwrap();
     assert_eq!(dir.log(&id("t", 0).topic_partition()).map(|log| log.log_end_offset()), Some(1));
+}
+
+#[sim::test]
+fn a_slow_flush_of_a_deleted_log_does_not_replace_the_topic_id_of_a_new_log() {
+    let disk = SimDisk::new();
+    let (dir, _) = open(&disk, 1).unwrap();
+    let old = dir.lead_log(&id("t", 0), LogConfig { ack_from_memory: true, ..small_segments() }).unwrap();
+    old.append(batch(0, 1, 10), info()).unwrap().pending.wait().unwrap();
+    let hold = disk.hold_writes(".log");
+    let checkpointing = dir.clone();
+    let checkpoint = spawn("checkpoint", move || checkpointing.checkpoint()).unwrap();
+    wait_until("the checkpoint flushes the segment", || hold.is_reached());
+
+    dir.delete_log(&id("t", 0).topic_partition()).unwrap();
+    let new_id = TopicIdPartition::new("t", Uuid([8; 16]), 0);
+    let new = dir.create_log(&new_id, small_segments()).unwrap();
+    drop(hold);
+    checkpoint.join().unwrap().unwrap();
+    let stored = partition_metadata::load(&disk, &new.dir().join(partition_metadata::NAME)).unwrap();
+    assert_eq!(stored, Some(new_id.topic_id));
 }
