@@ -27,14 +27,14 @@ pub enum Effect {
         leader_epoch: i32,
     },
     /// Remove all records. The log then starts and ends at this offset, and so does the high watermark.
-    StartAgainAt {
+    TruncateFully {
         /// The new log start offset and log end offset.
         offset: i64,
         /// The leader epoch of the truncation. The log rejects it if it knows a newer epoch.
         leader_epoch: i32,
     },
-    /// Like `StartAgainAt`, but the leader has all committed records, and the follower copies them again.
-    StartAnew {
+    /// Like `TruncateFully`, but the leader has all committed records, and the follower copies them again.
+    StartNewCopy {
         /// The log start offset.
         offset: i64,
         /// The leader epoch of the truncation. The log rejects it if it knows a newer epoch.

@@ -216,11 +216,11 @@ impl Follower {
 
     pub(crate) fn start_anew(&mut self, log: &LogOffsets) -> Effect {
         (self.step, self.probes_since_ms) = (Step::Truncating, None);
-        Effect::StartAnew { offset: log.full_truncation_offset(log.start), leader_epoch: self.leader_epoch }
+        Effect::StartNewCopy { offset: log.full_truncation_offset(log.start), leader_epoch: self.leader_epoch }
     }
 
     fn start_again_at(&mut self, offset: i64) -> Effect {
         self.step = Step::Truncating;
-        Effect::StartAgainAt { offset: offset.max(0), leader_epoch: self.leader_epoch }
+        Effect::TruncateFully { offset: offset.max(0), leader_epoch: self.leader_epoch }
     }
 }

@@ -12,7 +12,7 @@
 //! | [`Replica::isr_answered`] | the controller answered an AlterPartition request, or the request timed out |
 //! | [`Replica::fetch_answered`] | the leader answered a fetch request of this follower, or the request timed out |
 //! | [`Replica::gap_fetched`] | instead, if the log is compacted and the records of the answer lack an offset |
-//! | [`Replica::truncated`] | the shell executed [`Effect::Truncate`], [`Effect::StartAgainAt`] or [`Effect::StartAnew`] |
+//! | [`Replica::truncated`] | the shell executed [`Effect::Truncate`], [`Effect::TruncateFully`] or [`Effect::StartNewCopy`] |
 //! | [`Replica::commit_awaited`] | a request waits until the followers have its records |
 //! | [`Replica::disk_measured`] | before each tick, if the log directory has finished a write since the last one |
 //! | [`Replica::moves_unsupported`] | the controller does not understand [`Effect::MoveLeader`] |
@@ -26,8 +26,8 @@
 //! | [`Effect::Fetch`] | include the partition in the next fetch request to this leader; this replaces the previous position |
 //! | [`Effect::AppendFetched`] | append the records of the answer to the log before the next input |
 //! | [`Effect::Truncate`] | remove the records at and above an offset |
-//! | [`Effect::StartAgainAt`] | remove all records, and continue the log at another offset |
-//! | [`Effect::StartAnew`] | the same, to copy the leader's log again |
+//! | [`Effect::TruncateFully`] | remove all records, and continue the log at another offset |
+//! | [`Effect::StartNewCopy`] | the same, to copy the leader's log again |
 //! | [`Effect::RaiseLogStart`] | delete the records below an offset, as the leader did |
 //! | [`Effect::RaiseHighWatermark`] | let consumers read up to this offset, and answer the producers that waited for it |
 //! | [`Effect::AlterPartition`] | ask the controller to change the in-sync replicas (ISR) |

@@ -23,7 +23,7 @@ use super::fetch_plan::FAILURES_BEFORE_WARNING;
 use super::fetcher::FetcherId;
 use super::lanes::{FetcherLink, Lane};
 use super::proposals::Proposal;
-use super::truncations::{Truncation, TruncationKind};
+use super::truncations::{TruncationKind, TruncationRequest};
 use super::witness::Witness;
 use super::{PartitionId, Shared};
 use crate::log_dirs::directories::OpenDirectory;
@@ -136,7 +136,7 @@ struct State {
 /// Work on the disk that must end before a follower fetches again.
 pub(super) enum DiskWork {
     Flush(PendingAppend),
-    Truncate(Truncation),
+    Truncate(TruncationRequest),
 }
 
 impl LocalReplica {
@@ -267,7 +267,8 @@ impl LocalReplica {
     /// `records` are the records in the leader's answer, if the input was an answer.
     fn execute(&self, state: &mut State, records: &Bytes) -> Option<DiskWork> {
         let mut work = None;
-        let truncate = |offset, leader_epoch, kind| Some(DiskWork::Truncate(Truncation { offset, leader_epoch, kind }));
+        let truncate =
+            |offset, leader_epoch, kind| Some(DiskWork::Truncate(TruncationRequest { offset, leader_epoch, kind }));
         while let Some(effect) = state.rules.next_effect() {
             match effect {
                 Effect::Fetch { position, backoff, .. } => {
@@ -282,10 +283,10 @@ impl LocalReplica {
                 Effect::Truncate { offset, leader_epoch } => {
                     work = truncate(offset, leader_epoch, TruncationKind::Suffix)
                 }
-                Effect::StartAgainAt { offset, leader_epoch } => {
+                Effect::TruncateFully { offset, leader_epoch } => {
                     work = truncate(offset, leader_epoch, TruncationKind::Full)
                 }
-                Effect::StartAnew { offset, leader_epoch } => {
+                Effect::StartNewCopy { offset, leader_epoch } => {
                     work = truncate(offset, leader_epoch, TruncationKind::NewCopy)
                 }
                 Effect::RaiseLogStart { offset } => {

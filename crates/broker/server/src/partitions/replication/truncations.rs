@@ -26,7 +26,7 @@ const RETRY: Retry = Retry::after(Duration::from_secs(1));
 const REPAIR_RETRIES: u64 = 15;
 
 #[derive(Clone, Copy)]
-pub(super) struct Truncation {
+pub(super) struct TruncationRequest {
     /// The new log end offset.
     pub(super) offset: i64,
     pub(super) leader_epoch: i32,
@@ -38,18 +38,18 @@ pub(super) struct Truncation {
 pub(super) enum TruncationKind {
     /// Those from the offset on.
     Suffix,
-    /// All of them. The log then starts at the offset. The rules call this `StartAgainAt`.
+    /// All of them. The log then starts at the offset.
     Full,
-    /// Like `Full`, but the follower copies them again, so that none is lost. The rules call this `StartAnew`.
+    /// Like `Full`, but the follower copies them again, so that none is lost.
     NewCopy,
 }
 
 /// Truncations in the same log directory.
-pub(super) type Truncations = Vec<(Arc<LocalReplica>, Truncation)>;
+pub(super) type TruncationRequests = Vec<(Arc<LocalReplica>, TruncationRequest)>;
 
 /// Truncates followers of broker `leader`, in the background.
-pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: Truncations) {
-    let (copies, others): (Truncations, _) =
+pub(super) fn start(node: &Arc<Node>, leader: i32, truncations: TruncationRequests) {
+    let (copies, others): (TruncationRequests, _) =
         truncations.into_iter().partition(|(_, it)| it.kind == TruncationKind::NewCopy);
     node.scheduler.spawn("truncation", Phase::Broker, run(Arc::clone(node), leader, others));
     for (replica, truncation) in copies {
@@ -68,7 +68,7 @@ async fn verify_leader(node: &Node, leader: i32, replica: &LocalReplica) -> Resu
 }
 
 /// Waits until the leader is whole.
-async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>, truncation: Truncation) {
+async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>, truncation: TruncationRequest) {
     let mut retry = RETRY;
     while replica.is_in_epoch(truncation.leader_epoch) {
         let log = replica.log();
@@ -85,7 +85,7 @@ async fn start_new_copy(node: Arc<Node>, leader: i32, replica: Arc<LocalReplica>
 }
 
 /// Saves the committed records, and then truncates. A replica whose records cannot be saved keeps them, and stays out of sync.
-async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
+async fn run(node: Arc<Node>, leader: i32, mut truncations: TruncationRequests) {
     for (replica, truncation) in &truncations {
         report(&replica.log(), truncation);
     }
@@ -93,8 +93,9 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
     while !truncations.is_empty() {
         let without_snapshot = take_without_base_snapshot(&node, leader, &mut truncations).await;
         let should_warn = retry.should_warn();
-        let is_saved =
-            move |(replica, truncation): &(Arc<LocalReplica>, Truncation)| save(replica, truncation, should_warn);
+        let is_saved = move |(replica, truncation): &(Arc<LocalReplica>, TruncationRequest)| {
+            save(replica, truncation, should_warn)
+        };
         let Ok((saved, unsaved)) = tasks::spawn_blocking(move || truncations.into_iter().partition(is_saved)).await
         else {
             return;
@@ -108,8 +109,12 @@ async fn run(node: Arc<Node>, leader: i32, mut truncations: Truncations) {
 }
 
 /// Copies the base producer snapshots of the logs that start again. Removes the truncations that must wait for theirs, and returns them.
-async fn take_without_base_snapshot(node: &Node, leader: i32, truncations: &mut Truncations) -> Truncations {
-    let copies = truncations.iter().map(|(replica, Truncation { offset, leader_epoch, kind })| async move {
+async fn take_without_base_snapshot(
+    node: &Node,
+    leader: i32,
+    truncations: &mut TruncationRequests,
+) -> TruncationRequests {
+    let copies = truncations.iter().map(|(replica, TruncationRequest { offset, leader_epoch, kind })| async move {
         *kind == TruncationKind::Suffix
             || *offset <= 0
             || copy_base_snapshot(node, leader, replica, *leader_epoch, *offset).await.is_ok()
@@ -143,8 +148,8 @@ pub(super) async fn copy_base_snapshot(
 }
 
 /// Returns whether the truncation can begin. Blocks on disk I/O.
-fn save(replica: &LocalReplica, truncation: &Truncation, should_warn: bool) -> bool {
-    let Truncation { offset, leader_epoch, kind } = *truncation;
+fn save(replica: &LocalReplica, truncation: &TruncationRequest, should_warn: bool) -> bool {
+    let TruncationRequest { offset, leader_epoch, kind } = *truncation;
     let (log, starts_anew) = (replica.log(), kind == TruncationKind::NewCopy);
     if (offset >= log.high_watermark() && !starts_anew) || !replica.is_in_epoch(leader_epoch) {
         return true;
@@ -169,7 +174,7 @@ fn save(replica: &LocalReplica, truncation: &Truncation, should_warn: bool) -> b
 }
 
 /// Repeats the truncations until they succeed or their leader epochs end. Each retry has one log, so that a damaged log delays no other.
-async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Truncations) {
+async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: TruncationRequests) {
     let Err(error) = attempt(truncations.clone(), execute).await else { return };
     tracing::warn!(%error, "the follower cannot truncate its logs; retrying every second");
     for retries in 0.. {
@@ -204,8 +209,8 @@ async fn truncate_with_retries(node: &Node, leader: i32, mut truncations: Trunca
 
 /// Runs `truncate` on a thread that can block. If it succeeds, the followers fetch again.
 async fn attempt(
-    truncations: Truncations,
-    truncate: impl FnOnce(&Truncations) -> Result<(), AppendError> + Send + 'static,
+    truncations: TruncationRequests,
+    truncate: impl FnOnce(&TruncationRequests) -> Result<(), AppendError> + Send + 'static,
 ) -> Result<(), AppendError> {
     let done = tasks::spawn_blocking(move || truncate(&truncations).map(|()| truncations)).await;
     for (replica, truncation) in done.map_err(|_| StorageError::Closed)?? {
@@ -232,7 +237,7 @@ fn discard(log: &Arc<Log>, directory: &OpenDirectory, leader_epoch: i32) -> Resu
     log.truncate_fully_and_start_at(0, leader_epoch)
 }
 
-fn report(log: &Log, truncation: &Truncation) {
+fn report(log: &Log, truncation: &TruncationRequest) {
     let (partition, from, to) = (log.id(), log.log_end_offset(), truncation.offset);
     if truncation.kind == TruncationKind::NewCopy {
         tracing::warn!(
@@ -246,13 +251,13 @@ fn report(log: &Log, truncation: &Truncation) {
     }
 }
 
-fn execute(truncations: &Truncations) -> Result<(), AppendError> {
+fn execute(truncations: &TruncationRequests) -> Result<(), AppendError> {
     let Some((first, _)) = truncations.first() else { return Ok(()) };
     let directory = first.directory();
     let _truncating = directory.truncating.lock();
     let mut shortened = Vec::new();
     let current = truncations.iter().filter(|(replica, truncation)| replica.is_in_epoch(truncation.leader_epoch));
-    for (replica, Truncation { offset, leader_epoch, kind }) in current {
+    for (replica, TruncationRequest { offset, leader_epoch, kind }) in current {
         let start =
             if *kind == TruncationKind::Suffix { offset_to_copy_from(replica, *offset)? } else { Some(*offset) };
         match start.map(|start| replica.log().truncate_fully_and_start_at(start, *leader_epoch)) {

@@ -13,8 +13,8 @@ use bytes::{Bytes, BytesMut};
 use protocol::records::{BatchHeader, SchemaCheck, set_base_offset_and_epoch};
 
 pub(super) use fetched::{check_follows, check_offset};
+pub(super) use pending_append::PastTruncations;
 pub use pending_append::PendingAppend;
-pub(super) use pending_append::Truncations;
 pub(super) use roll::ActiveFacts;
 pub(super) use route::Routing;
 pub(super) use validate::CheckedBatch;

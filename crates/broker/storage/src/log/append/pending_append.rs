@@ -67,7 +67,7 @@ impl fmt::Debug for PendingAppend {
 /// The truncations of a log since it was opened. Offsets are used again after a truncation, so an append belongs to one of the times
 /// between them.
 #[derive(Default)]
-pub(in crate::log) struct Truncations {
+pub(in crate::log) struct PastTruncations {
     last: VecDeque<PastTruncation>,
 }
 
@@ -77,7 +77,7 @@ struct PastTruncation {
     error: StorageError,
 }
 
-impl Truncations {
+impl PastTruncations {
     /// Returns the outcome of an append up to `end_offset` that `later_count` truncations have followed, if any have.
     fn outcome(&self, later_count: u64, end_offset: i64) -> Option<Result<(), StorageError>> {
         if later_count == 0 {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::{DestageState, LogSegments};
-use crate::log::append::Truncations;
+use crate::log::append::PastTruncations;
 
 /// How often the batches of a log have changed since it was opened. Appends and retention do not count.
 ///
@@ -75,7 +75,7 @@ impl LogSegments {
     }
 
     /// Like [`version`](Self::version), for a caller that has locked the past truncations.
-    pub(in crate::log) fn version_with(&self, _truncations: &Truncations) -> LogVersion {
+    pub(in crate::log) fn version_with(&self, _truncations: &PastTruncations) -> LogVersion {
         self.version.load()
     }
 
@@ -85,7 +85,7 @@ impl LogSegments {
         self.version.load()
     }
 
-    pub(in crate::log) fn count_log_truncation(&self, _truncations: &mut Truncations) {
+    pub(in crate::log) fn count_log_truncation(&self, _truncations: &mut PastTruncations) {
         self.version.log_truncations.fetch_add(1, Ordering::AcqRel);
     }
 

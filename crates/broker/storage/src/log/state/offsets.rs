@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use host::threads::{Mutex, MutexGuard};
 
 use crate::log::Writer;
-use crate::log::append::Truncations;
+use crate::log::append::PastTruncations;
 use crate::log::segments::DestageState;
 
 /// Value of `replicated_end` if no other replica matters.
@@ -57,7 +57,7 @@ pub(in crate::log) struct LogOffsets {
     announced_end: AtomicI64,
     first_unstable: AtomicI64,
     truncating_to: AtomicI64,
-    truncations: Mutex<Truncations>,
+    truncations: Mutex<PastTruncations>,
 }
 
 impl LogOffsets {
@@ -197,7 +197,7 @@ impl LogOffsets {
     }
 
     /// Acknowledges the durable records. The lock keeps a truncation from lowering the ends between the read and the write.
-    pub(in crate::log) fn acknowledge_durable(&self, _truncations: &Truncations) {
+    pub(in crate::log) fn acknowledge_durable(&self, _truncations: &PastTruncations) {
         self.acknowledge(self.durable_end());
     }
 
@@ -239,7 +239,7 @@ impl LogOffsets {
 /// Truncations.
 impl LogOffsets {
     /// Locks the past truncations. No end except the destaged and the fetchable end falls while this lock is held.
-    pub(in crate::log) fn truncations(&self) -> MutexGuard<'_, Truncations> {
+    pub(in crate::log) fn truncations(&self) -> MutexGuard<'_, PastTruncations> {
         self.truncations.lock()
     }
 

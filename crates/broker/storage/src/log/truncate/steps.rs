@@ -16,7 +16,7 @@ pub(crate) struct Truncation {
     log: Arc<Log>,
     /// The new end of the log.
     offset: i64,
-    removes: Removes,
+    extent: Extent,
     /// Whether this is a follower's first attempt, so that neither the log nor the journal has changed yet.
     can_cancel: bool,
     /// All appends before the truncation.
@@ -25,13 +25,13 @@ pub(crate) struct Truncation {
 
 /// The records that a truncation removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Removes {
+enum Extent {
     /// The log ends early enough. The truncation only waits for the earlier appends.
     Nothing,
     /// Those from the new end on.
     Suffix,
     /// The log start offset moves to the new end too.
-    All,
+    Full,
 }
 
 /// Step 1.
@@ -47,9 +47,9 @@ impl Truncation {
         if offset >= log.log_end_offset() && !log.is_truncating() {
             return Ok(Truncation::of_empty_epochs(log, &writer, offset)?);
         }
-        let removes = if offset < log.local_log_start_offset() { Removes::All } else { Removes::Suffix };
+        let extent = if offset < log.local_log_start_offset() { Extent::Full } else { Extent::Suffix };
         let can_cancel = leader_epoch.is_some() && !log.is_truncating();
-        let begun = Truncation::reject_appends(log, &writer, offset, removes)?;
+        let begun = Truncation::reject_appends(log, &writer, offset, extent)?;
         Ok(Truncation { can_cancel, ..begun })
     }
 
@@ -58,7 +58,7 @@ impl Truncation {
         check_offset(offset)?;
         let writer = log.writer.lock();
         writer.leadership.check(Role::Follower, leader_epoch)?;
-        let begun = Truncation::reject_appends(log, &writer, offset, Removes::All)?;
+        let begun = Truncation::reject_appends(log, &writer, offset, Extent::Full)?;
         if log.state.must_use_journal() {
             // The journal can hold the deletion of an earlier log of this partition. Recovery would apply it to this
             // empty log.
@@ -69,7 +69,7 @@ impl Truncation {
 
     /// Like [`begin_full`](Self::begin_full), for the copy of a log that moves to another log directory.
     pub(super) fn begin_full_of_copy(copy: &Arc<Log>, offset: i64) -> Result<Truncation, StorageError> {
-        Truncation::reject_appends(copy, &copy.writer.lock(), offset, Removes::All)
+        Truncation::reject_appends(copy, &copy.writer.lock(), offset, Extent::Full)
     }
 
     /// Removes only the leader epochs that have no records.
@@ -81,7 +81,7 @@ impl Truncation {
         }
         log.state.epochs.write().truncate_from_end(offset);
         let earlier_appends = log.pending_to_end();
-        Ok(Truncation { log: log.clone(), offset, removes: Removes::Nothing, can_cancel: false, earlier_appends })
+        Ok(Truncation { log: log.clone(), offset, extent: Extent::Nothing, can_cancel: false, earlier_appends })
     }
 
     /// Marks the log as truncating. The writer's lock ensures that no append is running.
@@ -89,29 +89,29 @@ impl Truncation {
         log: &Arc<Log>,
         _writer: &Writer,
         mut offset: i64,
-        mut removes: Removes,
+        mut extent: Extent,
     ) -> Result<Truncation, StorageError> {
         log.state.check_intact()?;
         let offsets = &log.state.offsets;
         let local_start = offsets.log_start();
         // The journal entry of a failed truncation remains, so this one must remove at least as much.
-        if removes == Removes::Suffix
+        if extent == Extent::Suffix
             && let Some(unfinished_end) = offsets.truncating_to()
         {
             if unfinished_end < local_start {
                 offset = local_start;
-                removes = Removes::All;
+                extent = Extent::Full;
             } else {
                 offset = offset.min(unfinished_end);
             }
         }
-        if removes == Removes::All {
+        if extent == Extent::Full {
             offsets.begin_full_truncation();
         } else {
             offsets.begin_truncation(offset);
         }
         let earlier_appends = log.pending_to_end();
-        Ok(Truncation { log: log.clone(), offset, removes, can_cancel: false, earlier_appends })
+        Ok(Truncation { log: log.clone(), offset, extent, can_cancel: false, earlier_appends })
     }
 }
 
@@ -136,7 +136,7 @@ impl Truncation {
             prepared = prepared.and(result);
         }
         prepared?;
-        truncations.retain(|truncation| truncation.removes != Removes::Nothing);
+        truncations.retain(|truncation| truncation.extent != Extent::Nothing);
         if truncations.is_empty() {
             return Ok(());
         }
@@ -181,12 +181,12 @@ impl Truncation {
     /// Determines the final end of the log, and makes the records below it durable.
     fn prepare(&mut self) -> Result<(), StorageError> {
         self.earlier_appends.wait()?;
-        if self.removes == Removes::Nothing {
+        if self.extent == Extent::Nothing {
             return Ok(());
         }
         // A swap changes the batches that determine the new end. No further one can begin after step 1.
         self.log.segments.complete_swap()?;
-        if self.removes == Removes::All {
+        if self.extent == Extent::Full {
             return Ok(());
         }
         let last_start = self.log.writer.lock().last_start;
@@ -199,7 +199,7 @@ impl Truncation {
         if end_offset < local_start {
             // The segments must not end below the log start offset.
             self.offset = self.offset.min(local_start);
-            self.removes = Removes::All;
+            self.extent = Extent::Full;
             self.log.state.offsets.begin_full_truncation();
             return Ok(());
         }
@@ -241,13 +241,13 @@ impl Truncation {
 
     /// Returns the offset from which all records are removed.
     fn kept_end(&self) -> i64 {
-        if self.removes == Removes::All { 0 } else { self.offset }
+        if self.extent == Extent::Full { 0 } else { self.offset }
     }
 
     /// Returns the journal entries. A full truncation is a truncation to 0, followed by a new log start offset.
     fn entries(&self) -> Vec<Entry> {
         let mut entries = vec![self.log.entry(EntryKind::Truncate, self.kept_end())];
-        if self.removes == Removes::All {
+        if self.extent == Extent::Full {
             entries.push(self.log.entry(EntryKind::Start, self.offset));
         }
         entries
@@ -262,7 +262,7 @@ impl Truncation {
         }
         let is_allowed = writer.leadership.led_epoch().is_none() || self.kept_end() >= self.log.high_watermark();
         assert!(is_allowed, "a truncation of {} lowers the high watermark of its leader", self.log.id());
-        if self.removes == Removes::All {
+        if self.extent == Extent::Full {
             self.log.apply_full_truncation(&mut writer, self.offset, lsn)
         } else {
             self.log.apply_truncation(&mut writer, self.offset, lsn)

@@ -114,7 +114,7 @@ impl Node {
                 outside.messages.push(Message::Fetch { leader, fetch });
             }
             Effect::AppendFetched { .. } => self.log.append(records),
-            Effect::Truncate { .. } | Effect::StartAgainAt { .. } | Effect::StartAnew { .. } => {
+            Effect::Truncate { .. } | Effect::TruncateFully { .. } | Effect::StartNewCopy { .. } => {
                 process.truncation = Some(effect)
             }
             Effect::MoveLeader(wish) => outside.messages.push(Message::MoveLeader(sender, wish)),
@@ -178,7 +178,7 @@ impl Node {
                 self.log.truncate(offset);
                 Some(leader_epoch)
             }
-            Some(Effect::StartAgainAt { offset, leader_epoch } | Effect::StartAnew { offset, leader_epoch })
+            Some(Effect::TruncateFully { offset, leader_epoch } | Effect::StartNewCopy { offset, leader_epoch })
                 if !rejected(leader_epoch) =>
             {
                 self.log.start_again_at(offset);

@@ -29,7 +29,7 @@ fn answered(follower: &mut Replica, at_ms: i64, answer: FetchAnswer) -> (bool, V
     follower.fetch_answered(now(at_ms, 10), &fetch(2, 10).position, answer);
     let effects = effects(follower);
     (
-        effects.iter().any(|effect| matches!(effect, Effect::Truncate { .. } | Effect::StartAgainAt { .. })),
+        effects.iter().any(|effect| matches!(effect, Effect::Truncate { .. } | Effect::TruncateFully { .. })),
         moves(&effects),
     )
 }

@@ -446,7 +446,7 @@ fn a_follower_out_of_range_starts_again_at_the_leaders_log_start() {
     let mut follower = follower();
     let first = position(&effects(&mut follower));
     follower.fetch_answered(now(1, 10), &first, FetchAnswer::OutOfRange { log_start: 50, log_end: 90 });
-    assert_eq!(effects(&mut follower), [Effect::StartAgainAt { offset: 50, leader_epoch: 5 }]);
+    assert_eq!(effects(&mut follower), [Effect::TruncateFully { offset: 50, leader_epoch: 5 }]);
     follower.truncated(Now { uptime_ms: 2, log: log(50, 50, 50) }, 5);
     assert_eq!(position(&effects(&mut follower)).offset, 50);
     assert_eq!(follower.high_watermark(), 50);
@@ -476,7 +476,7 @@ fn an_empty_follower_that_may_have_missed_an_unclean_election_starts_where_its_l
         let asked = fetched(&mut leader, self::now(1, 0), FollowerFetch { position: first, ..fetch(2, 0) });
         assert_eq!((asked, effects(&mut leader)), (Err(ErrorCode::OffsetOutOfRange), vec![]));
         follower.fetch_answered(now, &first, answer);
-        assert_eq!(effects(&mut follower), [Effect::StartAgainAt { offset, leader_epoch: 5 }]);
+        assert_eq!(effects(&mut follower), [Effect::TruncateFully { offset, leader_epoch: 5 }]);
         follower
             .truncated(Now { log: LogOffsets { start: offset, end: offset, flushed: offset, ..now.log }, ..now }, 5);
         assert_eq!(position(&effects(&mut follower)).offset, offset);

@@ -32,7 +32,7 @@ fn a_follower_starts_anew_once_after_a_fetch_that_cannot_make_it_eligible() {
     leader.tick(now(2, 10));
     assert_eq!(effects(&mut leader), []);
     follower.fetch_answered(now(2, 10), &probe, epoch_ends_at(10));
-    assert_eq!(effects(&mut follower), [Effect::StartAnew { offset: 0, leader_epoch: 6 }]);
+    assert_eq!(effects(&mut follower), [Effect::StartNewCopy { offset: 0, leader_epoch: 6 }]);
     follower.start_anew(now(2, 10), Some(1));
     follower.truncated(now(3, 0), 6);
     assert_eq!(position(&effects(&mut follower)).offset, 0);
@@ -72,7 +72,7 @@ fn a_leader_with_a_corrupt_range_tries_to_hand_over_once_in_ten_minutes() {
 
 const RECORDS: FetchAnswer = FetchAnswer::Records { empty: false, high_watermark: 20, log_start: 0 };
 const APPEND: Effect = Effect::AppendFetched { leader_epoch: 5 };
-const START_ANEW: Effect = Effect::StartAnew { offset: 0, leader_epoch: 5 };
+const START_NEW_COPY: Effect = Effect::StartNewCopy { offset: 0, leader_epoch: 5 };
 const OLD: Gap = Gap { newest_record_age_ms: Some(500), delete_retention_ms: 1_000, timestamp_after_max_ms: 100 };
 
 fn out_of_sync() -> Replica {
@@ -90,7 +90,7 @@ fn meets(follower: &mut Replica, now: Now, answer: FetchAnswer, gap: Gap) -> Eff
 #[test]
 fn a_gap_causes_a_new_copy_unless_the_newest_record_is_recent() {
     for (newest_record_age_ms, effect) in
-        [(Some(499), APPEND), (Some(500), START_ANEW), (Some(-500), START_ANEW), (None, START_ANEW)]
+        [(Some(499), APPEND), (Some(500), START_NEW_COPY), (Some(-500), START_NEW_COPY), (None, START_NEW_COPY)]
     {
         assert_eq!(meets(&mut out_of_sync(), now(1, 10), RECORDS, Gap { newest_record_age_ms, ..OLD }), effect);
     }
@@ -98,7 +98,7 @@ fn a_gap_causes_a_new_copy_unless_the_newest_record_is_recent() {
 
 #[test]
 fn a_recent_timestamp_excuses_no_gap_if_it_can_have_been_far_in_the_future() {
-    for (timestamp_after_max_ms, effect) in [(899, APPEND), (900, START_ANEW), (i64::MAX, START_ANEW)] {
+    for (timestamp_after_max_ms, effect) in [(899, APPEND), (900, START_NEW_COPY), (i64::MAX, START_NEW_COPY)] {
         let gap = Gap { newest_record_age_ms: Some(100), timestamp_after_max_ms, ..OLD };
         assert_eq!(meets(&mut out_of_sync(), now(1, 10), RECORDS, gap), effect);
     }
@@ -116,7 +116,7 @@ fn a_follower_that_may_be_eligible_waits_at_a_gap_and_never_empties_its_log() {
 #[test]
 fn a_new_copy_accepts_the_gaps_of_its_leader_until_it_is_in_sync() {
     let mut follower = out_of_sync();
-    assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_ANEW);
+    assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_NEW_COPY);
     follower.truncated(now(2, 0), 5);
     assert_eq!(meets(&mut follower, now(3, 0), RECORDS, OLD), APPEND);
     let next = |isr| next_epoch(isr, &[]);
@@ -125,14 +125,14 @@ fn a_new_copy_accepts_the_gaps_of_its_leader_until_it_is_in_sync() {
     follower.log_advanced(now(6, 10));
     follower.role_changed(now(6, 10), &next(&[1, 2, 3]));
     follower.role_changed(now(7, 10), &next(&[1, 3]));
-    assert!(matches!(meets(&mut follower, now(8, 10), RECORDS, OLD), Effect::StartAnew { .. }));
+    assert!(matches!(meets(&mut follower, now(8, 10), RECORDS, OLD), Effect::StartNewCopy { .. }));
 }
 
 #[test]
 fn a_long_pause_restarts_a_new_copy_but_regular_pauses_do_not() {
     let mut follower = out_of_sync();
-    assert_eq!(meets(&mut follower, now(0, 10), RECORDS, OLD), START_ANEW);
-    for (start_ms, effect) in [(0, START_ANEW), (9_000, APPEND)] {
+    assert_eq!(meets(&mut follower, now(0, 10), RECORDS, OLD), START_NEW_COPY);
+    for (start_ms, effect) in [(0, START_NEW_COPY), (9_000, APPEND)] {
         follower.truncated(now(start_ms, 0), 5);
         assert_eq!(meets(&mut follower, now(start_ms, 0), RECORDS, OLD), APPEND);
         follower.log_advanced(now(start_ms, 10));
@@ -144,11 +144,11 @@ fn a_long_pause_restarts_a_new_copy_but_regular_pauses_do_not() {
 fn a_new_copy_starts_anew_at_a_gap_if_another_broker_may_have_led() {
     for (leader, leader_epoch) in [(Some(3), 6), (Some(1), 7)] {
         let mut follower = out_of_sync();
-        assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_ANEW);
+        assert_eq!(meets(&mut follower, now(1, 10), RECORDS, OLD), START_NEW_COPY);
         follower.truncated(now(2, 0), 5);
         assert_eq!(meets(&mut follower, now(3, 0), RECORDS, OLD), APPEND);
         follower.role_changed(now(4, 5), &PartitionState { leader, leader_epoch, ..next_epoch(&[1, 3], &[]) });
-        assert_eq!(meets(&mut follower, now(5, 5), RECORDS, OLD), Effect::StartAnew { offset: 0, leader_epoch });
+        assert_eq!(meets(&mut follower, now(5, 5), RECORDS, OLD), Effect::StartNewCopy { offset: 0, leader_epoch });
     }
 }
 

@@ -136,7 +136,7 @@ fn a_withdrawn_broker_keeps_its_log_until_the_witness_has_joined() {
 
     broker.role_changed(now(3, 10), &PartitionState { leader_epoch: 6, partition_epoch: 9, ..witnessed(&[1, 3], &[]) });
     broker.fetch_answered(now(4, 10), &probe, epoch_ends_at(10));
-    assert_eq!(effects(&mut broker), [Effect::StartAnew { offset: 0, leader_epoch: 6 }]);
+    assert_eq!(effects(&mut broker), [Effect::StartNewCopy { offset: 0, leader_epoch: 6 }]);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn a_broker_forgets_uncommitted_records_that_the_leader_cannot_compare() {
     let mut broker = node(2, &witnessed(&[1, 3], &[]));
     let answer = FetchAnswer::Records { empty: true, high_watermark: 10, log_start: 10 };
     broker.fetch_answered(now(1, 10), &fetch(2, 10).position, answer);
-    assert_eq!(effects(&mut broker)[1..], [Effect::StartAgainAt { offset: 10, leader_epoch: 5 }]);
+    assert_eq!(effects(&mut broker)[1..], [Effect::TruncateFully { offset: 10, leader_epoch: 5 }]);
 }
 
 #[test]
