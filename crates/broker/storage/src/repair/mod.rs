@@ -42,7 +42,7 @@ pub struct Repair {
     /// Whether the corrupt range is before the first segment, and no replica has damaged bytes of its first records.
     may_be_deleted: bool,
     /// Whether the corrupt range is before the first segment, and the log may have missed the aborts of its records.
-    must_stay_deleted: bool,
+    may_lack_aborts: bool,
     /// Whether an operator has given up offsets of these corrupt ranges.
     accepts_loss: bool,
     version: LogVersion,
@@ -91,7 +91,7 @@ impl Repair {
             is_compacted,
             is_of_witness,
             may_be_deleted,
-            must_stay_deleted: may_be_deleted && !is_compacted && segments.has_lost_first_snapshot(),
+            may_lack_aborts: may_be_deleted && !is_compacted && segments.has_lost_first_snapshot(),
             accepts_loss: false,
             version,
         }
@@ -151,10 +151,12 @@ impl Repair {
         are_all
     }
 
-    /// Returns whether only a new copy of the whole log can fill the corrupt ranges: they are too large, or compaction has made the replicas differ.
+    /// Returns whether only a new copy of the whole log can fill the corrupt ranges: they are too large, compaction
+    /// has made the replicas differ, or the log may have missed the aborts of their records.
     pub fn needs_new_copy(&self) -> bool {
         let is_certain = |patch: &Patch| !self.is_compacted || self.accepts_loss || patch.original_batches().is_some();
-        self.new_log_start().is_none() && !(self.is_filled() && self.patches.iter().all(is_certain))
+        let can_patch = self.is_filled() && self.patches.iter().all(is_certain) && !self.may_lack_aborts;
+        self.new_log_start().is_none() && !can_patch
     }
 
     /// Returns whether each corrupt range fits into this repair, or can continue in the next one.
@@ -166,9 +168,6 @@ impl Repair {
 
     /// If no replica has the first records, retention has deleted them, and a crash has lost the new log start offset.
     fn new_log_start(&self) -> Option<i64> {
-        if self.must_stay_deleted {
-            return self.patches.first().map(|patch| patch.range.offsets.end);
-        }
         let patch = self.patches.first().filter(|_| self.may_be_deleted)?;
         let first = patch.batches.first().map_or(patch.wanted.start, |(header, _)| header.base_offset);
         let deleted = patch.lost.first().map(|lost| lost.end).filter(|end| *end <= first);

@@ -197,6 +197,10 @@ fn a_power_failure_at_any_step_of_a_repair_loses_nothing() {
     let (batches, source) = (batches(), Replica::with(&batches()));
     for step in 0.. {
         let replica = Replica::with(&batches).restart(|it| [2..3, 0..1].into_iter().for_each(|gone| it.remove(gone)));
+        // As after retention. With a torn snapshot, the first records would need a new copy.
+        for path in replica.disk.files(".snapshot") {
+            replica.disk.open(&path, host::OpenMode::Existing).unwrap().sync_data().unwrap();
+        }
         replica.damage(&batches[150], 80..90);
         assert_eq!(replica.scan().len(), 3);
         replica.disk.cut_power_after(step, 100);
@@ -287,16 +291,18 @@ fn a_transaction_stays_open_if_a_crash_follows_deletions_above_the_stored_recove
 }
 
 #[sim::test]
-fn deleted_records_stay_deleted_if_a_damaged_snapshot_has_lost_their_transaction() {
+fn missing_first_records_need_a_new_copy_if_a_damaged_snapshot_has_lost_their_transaction() {
     let batches = with_abort_at(159);
     let replica = Replica::with(&batches[..159]).restart(|it| {
         it.remove(0..1);
         it.disk.files(".snapshot").iter().for_each(|path| it.disk.flip_bit(path, 100).unwrap());
     });
     replica.log.append_fetched(batches[159].clone(), EPOCH).unwrap().wait().unwrap();
-    let (_, range_end) = replica.corrupt_ranges()[0];
+    let missing = replica.log.corrupt_ranges();
     replica.repair(&[&Replica::with(&batches)]).unwrap();
-    assert_eq!(replica.log.local_log_start_offset(), range_end);
+    assert_eq!(replica.log.local_log_start_offset(), 0);
+    assert_eq!(replica.log.corrupt_ranges(), missing);
+    assert!(replica.log.read(from(5)).is_err());
 }
 
 #[sim::test]
