@@ -4,6 +4,7 @@
 //! as a whole, it also contains `load` and `store`. Integers in binary files are big-endian.
 
 pub mod clean_shutdown;
+pub(crate) mod fenced_disk;
 pub(crate) mod flipped_bit;
 mod ids;
 pub mod index_checksum;

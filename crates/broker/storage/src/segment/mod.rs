@@ -47,6 +47,7 @@ pub use read::{FoundTimestamp, Located, SegmentRange};
 pub use recover::{OnDisk, SegmentRecovery};
 pub(crate) use roll::{Incoming, RollRules, SegmentFacts, must_roll};
 
+use crate::files::fenced_disk::FencedDisk;
 use crate::files::index_checksum::LastBatch;
 use crate::files::offset_index::OffsetEntry;
 use crate::files::producer_snapshot::{self, ProducerEntry};
@@ -59,8 +60,9 @@ use resume::ResumePositions;
 
 /// The directory of a partition, which contains the segments of its log.
 pub struct PartitionDir {
-    /// The disk.
+    /// The disk. After the deletion of the log, each path fails with `NotFound`.
     pub disk: Arc<dyn Disk>,
+    fenced_disk: Arc<FencedDisk>,
     /// Path of the directory.
     pub path: PathBuf,
     /// The fingerprint of the partition's index checksums and producer snapshots.
@@ -73,8 +75,10 @@ pub struct PartitionDir {
 impl PartitionDir {
     /// Returns the directory of a log.
     pub(crate) fn of(id: &TopicIdPartition, disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
+        let fenced_disk = FencedDisk::new(disk);
         Arc::new(PartitionDir {
-            disk,
+            disk: fenced_disk.clone(),
+            fenced_disk,
             path,
             fingerprint: PartitionFingerprint::of(id),
             has_topic_id: !id.topic_id.is_zero(),
@@ -84,13 +88,20 @@ impl PartitionDir {
 
     /// Returns a directory whose topic is unknown.
     pub fn without_topic(disk: Arc<dyn Disk>, path: PathBuf) -> Arc<PartitionDir> {
+        let fenced_disk = FencedDisk::new(disk);
         Arc::new(PartitionDir {
-            disk,
+            disk: fenced_disk.clone(),
+            fenced_disk,
             path,
             fingerprint: PartitionFingerprint::default(),
             has_topic_id: false,
             lacks_history: false.into(),
         })
+    }
+
+    /// Ends the access to the directory for good, also for work that holds no lock of the log.
+    pub(crate) fn fence(&self) {
+        self.fenced_disk.fence();
     }
 
     /// Returns the fingerprint of the producer snapshots. Unlike an index checksum, a snapshot can hold state that no batch restores.

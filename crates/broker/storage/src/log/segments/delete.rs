@@ -160,6 +160,7 @@ impl LogSegments {
     pub(in crate::log) fn delete_all<T>(&self, remove_dir: impl FnOnce() -> T) -> T {
         let _locked = self.lock();
         self.state.status.mark_deleted();
+        self.partition_dir.fence();
         let cost = self.state.tail.write().clear();
         self.state.context.budget.give_back(cost);
         remove_dir()

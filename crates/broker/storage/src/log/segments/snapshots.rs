@@ -86,15 +86,7 @@ impl LogSegments {
     /// Creates an empty file in place of a missing snapshot, so that a start notices the loss. Ignores errors.
     pub(in crate::log) fn mark_snapshot_lost(&self, offset: i64) {
         let path = snapshot_path(&self.partition_dir, offset);
-        self.change_unless_deleted(|| drop(self.partition_dir.disk.open(&path, host::OpenMode::ReadWrite)));
-    }
-
-    /// After a deletion, the same paths can belong to a new log.
-    fn change_unless_deleted(&self, change: impl FnOnce()) {
-        let _locked = self.lock();
-        if !self.state.status.is_deleted() {
-            change();
-        }
+        let _ = self.partition_dir.disk.open(&path, host::OpenMode::ReadWrite);
     }
 
     /// Removes expired producers from the history. A start would otherwise revive them, with outdated sequence numbers.
@@ -140,7 +132,7 @@ impl LogSegments {
             let path = snapshot_path(&self.partition_dir, offset);
             let entries = producer_snapshot::load(disk, &path).ok().flatten().unwrap_or_default();
             if entries.iter().any(|entry| entry.current_txn_first_offset >= 0) {
-                self.change_unless_deleted(|| drop(disk.remove_file(&path)));
+                let _ = disk.remove_file(&path);
             }
         }
         let segments = self.list.read();
@@ -228,6 +220,8 @@ mod tests {
 
         old.segments().store_snapshots(due, version).unwrap();
         old.segments().mark_snapshot_lost(6);
+        crate::log::producer_state::lose_history(old.segments().partition_dir());
+        assert!(!new.segments().has_lost_first_snapshot());
         assert_eq!(new.segments().snapshots_in_dir().unwrap(), Vec::<i64>::new());
     }
 }
